@@ -8,23 +8,18 @@ namespace ragfs::s3 {
 namespace {
 
 ObjectMeta meta_from(const HttpResponse& response, uint64_t size) {
-  ObjectMeta meta;
-  meta.size = size;
-  meta.mtime_ns = parse_http_time(response.header("last-modified"));
-  meta.etag = without_quotes(response.header("etag"));
-  meta.write_ids = response.header(kWriteIdHeader);
-  return meta;
+  return {.size = size,
+          .mtime_ns = parse_http_time(response.header("last-modified")),
+          .etag = std::string(without_quotes(response.header("etag"))),
+          .write_ids = std::string(response.header(kWriteIdHeader))};
 }
 
 }  // namespace
 
 FileMeta ObjectMeta::file_meta() const {
-  FileMeta meta;
-  meta.size = size;
-  meta.mtime_ns = mtime_ns;
+  FileMeta meta{.size = size, .mtime_ns = mtime_ns, .cacheable = exact};
   // The ETag is required: size and a time in seconds do not identify the content.
   if (exact && !etag.empty()) meta.version = fmt::format("{}-{}-{}", etag, size, mtime_ns / 1'000'000'000);
-  meta.cacheable = exact;
   return meta;
 }
 
@@ -63,12 +58,9 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
   // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   if (absent) return std::nullopt;
-  Content content;
-  if (response->status == 416) {
-    content.meta = meta_from(response->http, 0);
-    return content;
-  }
+  if (response->status == 416) return Content{.meta = meta_from(response->http, 0)};  // the range is past the end
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
+  Content content;
   content.meta = meta_from(response->http, response->http.body.size());
   content.data = Bytes::from_string(std::move(response->http.body));
   return content;
@@ -85,10 +77,28 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
   return parse_listing(response->http.body);
 }
 
-Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {
+Result<S3Response> Bucket::send(const Context& ctx, S3Request request) const {
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
   if (!group) return std::unexpected(std::move(group.error()));
-  return parse_head(group->wait(group->start(head_request(std::move(key)))));
+  return group->run(std::move(request));
+}
+
+void Bucket::send_all(const Context& ctx, size_t count, const std::function<S3Request(size_t)>& make_request,
+                      const std::function<void(size_t, Result<S3Response>)>& on_response) const {
+  if (count == 0) return;
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
+  if (!group) {
+    for (size_t i = 0; i < count; ++i) on_response(i, std::unexpected(group.error()));
+    return;
+  }
+  (void)run_requests(*group, count, make_request, [&](size_t i, Result<S3Response> response) -> Result<void> {
+    on_response(i, std::move(response));
+    return {};
+  });
+}
+
+Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {
+  return parse_head(send(ctx, head_request(std::move(key))));
 }
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory,
@@ -99,7 +109,7 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   do {
     S3Request request = list_request(prefix, by_directory, token);
     if (token.empty() && !after.empty()) request.query.emplace_back("start-after", after);
-    Result<ListingPage> page = parse_list(group->wait(group->start(std::move(request))));
+    Result<ListingPage> page = parse_list(group->run(std::move(request)));
     if (!page) return std::unexpected(std::move(page.error()));
     if (!page->next.empty() && page->next == token) {
       return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");

@@ -62,6 +62,12 @@ class Bucket {
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
   Result<ListingPage> parse_list(Result<S3Response> response) const;
 
+  // Sends one request that only reads. Errors: those of RequestGroup::begin() and RequestGroup::wait().
+  Result<S3Response> send(const Context& ctx, S3Request request) const;
+  // Sends `count` such requests concurrently, and passes each response or error to `on_response` in order.
+  void send_all(const Context& ctx, size_t count, const std::function<S3Request(size_t)>& make_request,
+                const std::function<void(size_t, Result<S3Response>)>& on_response) const;
+
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
   // Passes each page to `on_page` until it returns false. Keys up to and including `after` are skipped.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory,

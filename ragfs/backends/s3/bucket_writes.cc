@@ -66,8 +66,8 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
           return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
         etags[i] = without_quotes(response->http.header("etag"));
         if (!etags[i].empty()) return {};
-        const Result<StoredObject> copied =
-            parse_stored(response->http.body);  // UploadPartCopy returns the ETag in the body
+        // UploadPartCopy returns the ETag in the body.
+        const Result<StoredObject> copied = parse_stored(response->http.body);
         if (!copied) return std::unexpected(copied.error());
         etags[i] = copied->etag;
         return {};
@@ -80,7 +80,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
                                        SentWrite& sent) const {
   S3Request begin{.method = "POST", .key = upload.key, .query = {{"uploads", ""}}};
   begin.headers = write_headers(options, sent.id);
-  Result<S3Response> response = group.wait(group.start(std::move(begin)));
+  Result<S3Response> response = group.run(std::move(begin));
   if (!response || !response->ok()) return response;
   const Result<std::string> upload_id = parse_upload_id(response->http.body);
   if (!upload_id) return std::unexpected(upload_id.error());
@@ -91,7 +91,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
     complete.query = {{"uploadId", *upload_id}};
     add_conditions(options, complete.headers);
-    response = group.wait(group.start(std::move(complete)));
+    response = group.run(std::move(complete));
     if (response && response->ok()) {
       if (const Result<StoredObject> stored = parse_stored(response->http.body)) sent.meta.etag = stored->etag;
       return response;
@@ -104,7 +104,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     }
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
-  (void)group.wait(group.start({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}}));
+  (void)group.run({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
   if (!etags) return std::unexpected(etags.error());
   return response;
 }
@@ -175,17 +175,9 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
         response->ok() ? config().confirm_writes : response->status == 412 && response->has_unknown_attempt;
     if (needs_head) to_check.push_back(i);
   }
-  if (!to_check.empty()) {
-    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
-    if (group) {
-      (void)run_requests(
-          *group, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
-          [&](size_t n, Result<S3Response> response) -> Result<void> {
-            heads[to_check[n]] = parse_head(std::move(response));
-            return {};
-          });
-    }
-  }
+  send_all(
+      ctx, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
+      [&](size_t n, Result<S3Response> response) { heads[to_check[n]] = parse_head(std::move(response)); });
   std::vector<PutResult> results;
   results.reserve(sent.size());
   for (size_t i = 0; i < sent.size(); ++i) results.push_back(resolve_write(keys[i], sent[i], heads[i]));
@@ -222,7 +214,7 @@ Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
-  const Result<S3Response> response = group->wait(group->start(delete_request(key, only_if_etag)));
+  const Result<S3Response> response = group->run(delete_request(key, only_if_etag));
   if (response && response->status == 412) return false;
   if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
   return true;

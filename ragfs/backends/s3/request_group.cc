@@ -11,7 +11,6 @@
 namespace ragfs::s3 {
 namespace {
 
-constexpr int64_t kNsPerSecond = 1'000'000'000;
 constexpr int64_t kInitialBackoffMs = 50;
 constexpr int64_t kMaxBackoffMs = 5'000;
 constexpr int64_t kSlowTimeoutFactor = 15;     // multiplies the stall timeout of is_slow requests
@@ -37,18 +36,14 @@ std::string describe_request(const S3Request& request) {
   return fmt::format("{} {}", request.method, request.key);
 }
 
-size_t kind_of(const S3Request& request) {
-  const auto is = [&](const char* method) { return request.method == method; };
-  const auto kind = [&] {
-    if (is("GET")) return request.key.empty() ? S3Call::list : S3Call::get;
-    if (is("HEAD")) return S3Call::head;
-    const bool copies =
-        std::ranges::any_of(request.headers, [](const auto& header) { return header.first == "x-amz-copy-source"; });
-    if (is("PUT")) return copies ? S3Call::copy : S3Call::put;
-    // The only POST to the bucket itself is DeleteObjects.
-    return is("DELETE") || request.key.empty() ? S3Call::remove : S3Call::other;
-  };
-  return static_cast<size_t>(kind());
+S3Call kind_of(const S3Request& request) {
+  if (request.method == "GET") return request.key.empty() ? S3Call::list : S3Call::get;
+  if (request.method == "HEAD") return S3Call::head;
+  const bool copies =
+      std::ranges::any_of(request.headers, [](const auto& header) { return header.first == "x-amz-copy-source"; });
+  if (request.method == "PUT") return copies ? S3Call::copy : S3Call::put;
+  // The only POST to the bucket itself is DeleteObjects.
+  return request.method == "DELETE" || request.key.empty() ? S3Call::remove : S3Call::other;
 }
 
 // Whether readers can observe the request's effect. Uploaded parts are invisible until the upload is completed.
@@ -56,8 +51,6 @@ bool changes_objects(const S3Request& request) {
   if (request.method == "POST") return request.query.front().first != "uploads";
   return request.method != "GET" && request.method != "HEAD" && request.query.empty();
 }
-
-std::string default_host(const S3Config& config) { return fmt::format("s3.{}.amazonaws.com", config.region); }
 
 // The session token was rejected. InvalidTokenId is MinIO's code.
 bool is_token_error(std::string_view code) {
@@ -80,7 +73,7 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
   const size_t slash = rest.find('/');
   host = rest.substr(0, slash);
   if (slash != std::string_view::npos) path_base = rest.substr(slash);
-  if (host.empty()) host = default_host(config);
+  if (host.empty()) host = fmt::format("s3.{}.amazonaws.com", config.region);
   if (config.use_path_style) {
     path_base += "/" + config.bucket;
   } else {
@@ -119,9 +112,7 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
   if (code == "SignatureDoesNotMatch") return make_error(ErrorCode::permission_denied, "check the secret access key");
   if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
     return make_error(ErrorCode::permission_denied, "check the access key ID");
-  if (is_token_error(code)) {
-    return make_error(ErrorCode::permission_denied, "renew the session token");
-  }
+  if (is_token_error(code)) return make_error(ErrorCode::permission_denied, "renew the session token");
   if (code == "RequestTimeTooSkewed")
     return make_error(ErrorCode::permission_denied, "synchronize this machine's clock");
   std::string region(response.http.header("x-amz-bucket-region"));
@@ -176,14 +167,14 @@ size_t RequestGroup::start(S3Request request) {
 void RequestGroup::send_due() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (auto& [id, pending] : pending_) {
-    if (in_flight_ >= static_cast<size_t>(endpoint_->config.max_parallel)) return;
+    if (in_flight_ >= max_parallel()) return;
     if (!pending->in_flight && !pending->result && pending->due_ns <= now_ns) send(id, *pending);
   }
 }
 
 void RequestGroup::send(size_t id, PendingRequest& pending) {
   const S3Config& config = endpoint_->config;
-  const int64_t now_s = Clock::system().wall_ns() / kNsPerSecond + endpoint_->clock_offset_s.load();
+  const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
   const std::string date = amz_date(now_s);
   pending.signed_with = endpoint_->credentials->current();
   Pairs headers = pending.request.headers;
@@ -205,7 +196,7 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
   http.body = pending.request.body;
   http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
   ++pending.attempt;
-  ++endpoint_->stats.requests[kind_of(pending.request)];
+  ++endpoint_->stats.requests[std::to_underlying(kind_of(pending.request))];
   endpoint_->stats.sent_bytes += pending.request.body.size();
   if (pending.attempt > 1) ++endpoint_->stats.retries;
   pending.sent_ns = Clock::system().monotonic_ns();
@@ -221,8 +212,8 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
   if (pending.auth_corrected || (response.status != 403 && response.status != 400 && response.status != 401))
     return false;
   // A HEAD response has no error body, so detect clock skew from the Date header.
-  const int64_t server_s = parse_http_time(response.http.header("date")) / kNsPerSecond;
-  const int64_t local_s = Clock::system().wall_ns() / kNsPerSecond;
+  const int64_t server_s = parse_http_time(response.http.header("date")) / kNsPerSec;
+  const int64_t local_s = Clock::system().wall_ns() / kNsPerSec;
   const int64_t offset_s = endpoint_->clock_offset_s.load();
   if (server_s != 0 && std::abs(server_s - local_s - offset_s) > kMaxClockSkewSeconds) {
     endpoint_->clock_offset_s = server_s - local_s;
@@ -251,7 +242,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   pending.in_flight = false;
   --in_flight_;
   S3Stats& stats = endpoint_->stats;
-  stats.latencies[kind_of(pending.request)].add(Clock::system().monotonic_ns() - pending.sent_ns);
+  stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns);
   stats.received_bytes += http.body.size();
   const std::string description =
       fmt::format("s3 {} at {}", describe_request(pending.request), endpoint_->scheme_and_host);
@@ -314,7 +305,7 @@ Result<S3Response> RequestGroup::wait(size_t id) {
       break;
     }
     // At the concurrency limit, a due request cannot be sent until another one finishes.
-    const bool full = in_flight_ >= static_cast<size_t>(endpoint_->config.max_parallel);
+    const bool full = in_flight_ >= max_parallel();
     const Deadline until = full ? deadline_ : Deadline::at_ns(next_due_ns());
     for (auto& done : session_->wait(until)) finish(*pending_.at(done.id), std::move(done.response));
     send_due();

@@ -14,6 +14,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/backends/s3/s3_stats.h"
@@ -80,6 +81,7 @@ class RequestGroup {
   // - would_block: the deadline expired before the request was sent.
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
+  Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
 
  private:
   struct PendingRequest;

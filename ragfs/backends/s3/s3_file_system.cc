@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <cstdlib>
-#include <unordered_map>
 
 #include "ragfs/backends/s3/listing_builder.h"
 #include "ragfs/clients/s3/signature.h"
@@ -76,9 +75,7 @@ std::vector<std::string> S3FileSystem::warnings() const {
 Result<S3FileSystem::PathState> S3FileSystem::probe_directory(const Context& ctx, PathView path) const {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
-  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
-  const auto page = bucket_.parse_list(group->wait(group->start(Bucket::list_request(*key, false, "", 2))));
+  const auto page = bucket_.parse_list(bucket_.send(ctx, Bucket::list_request(*key, false, "", 2)));
   if (!page) return std::unexpected(page.error());
   PathState state;
   for (const ListedObject& object : page->objects) (object.key == *key ? state.marker : state.has_children) = true;
@@ -116,21 +113,17 @@ Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path
   return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
 }
 
-Result<FileInfo> S3FileSystem::info_of(const Context& ctx, PathView path,
-                                       const Result<std::optional<ObjectMeta>>& meta) const {
+Result<FileInfo> S3FileSystem::stat(const Context& ctx, PathView path) {
+  if (path.is_root()) return directory_info(path);
+  Result<std::string> key = codec_.file_key(path);
+  if (!key) return std::unexpected(std::move(key.error()));
+  const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, *std::move(key));
   if (!meta) return std::unexpected(meta.error());
   if (*meta && (*meta)->size > 0) return file_info(path, **meta);
   const Result<void> is_file = check_not_directory(ctx, path, meta->has_value());
   if (is_file) return file_info(path, **meta);
   if (is_file.error().code == ErrorCode::is_a_directory) return directory_info(path);
   return std::unexpected(is_file.error());
-}
-
-Result<FileInfo> S3FileSystem::stat(const Context& ctx, PathView path) {
-  if (path.is_root()) return directory_info(path);
-  Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(std::move(key.error()));
-  return info_of(ctx, path, bucket_.head(ctx, *std::move(key)));
 }
 
 Result<std::vector<std::string>> S3FileSystem::file_keys(std::span<const PathView> paths) const {
@@ -148,35 +141,29 @@ Result<std::vector<std::string>> S3FileSystem::file_keys(std::span<const PathVie
 std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
   const Result<std::vector<std::string>> keys = file_keys(paths);
   if (!keys) return FileSystem::stat_many(ctx, paths);  // one at a time, so that only the invalid paths fail
-  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
-  if (!group) return {paths.size(), Result<FileInfo>(std::unexpected(group.error()))};
   std::vector<Result<FileInfo>> infos(paths.size());
   std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
-  (void)run_requests(
-      *group, paths.size(), [&](size_t i) { return Bucket::head_request((*keys)[i]); },
-      [&](size_t i, Result<S3Response> response) -> Result<void> {
-        const Result<std::optional<ObjectMeta>> meta = bucket_.parse_head(std::move(response));
-        if (!meta) {
-          infos[i] = std::unexpected(meta.error());
-          return {};
-        }
-        infos[i] = *meta ? Result<FileInfo>(file_info(paths[i], **meta)) : fail_at(ErrorCode::not_found, paths[i]);
-        if (!*meta || (*meta)->size == 0) ambiguous.push_back(i);
-        return {};
-      });
-  (void)run_requests(
-      *group, ambiguous.size(),
-      [&](size_t n) { return Bucket::list_request((*keys)[ambiguous[n]] + "/", false, "", 1); },
-      [&](size_t n, Result<S3Response> response) -> Result<void> {
-        const size_t i = ambiguous[n];
-        const Result<ListingPage> page = bucket_.parse_list(std::move(response));
-        if (!page) {
-          infos[i] = std::unexpected(page.error());
-        } else if (!page->objects.empty()) {
-          infos[i] = directory_info(paths[i]);
-        }
-        return {};
-      });
+  const auto on_head = [&](size_t i, Result<S3Response> response) {
+    const Result<std::optional<ObjectMeta>> meta = bucket_.parse_head(std::move(response));
+    if (!meta) {
+      infos[i] = std::unexpected(meta.error());
+      return;
+    }
+    infos[i] = *meta ? Result<FileInfo>(file_info(paths[i], **meta)) : fail_at(ErrorCode::not_found, paths[i]);
+    if (!*meta || (*meta)->size == 0) ambiguous.push_back(i);
+  };
+  bucket_.send_all(ctx, paths.size(), [&](size_t i) { return Bucket::head_request((*keys)[i]); }, on_head);
+
+  const auto list_children = [&](size_t n) { return Bucket::list_request((*keys)[ambiguous[n]] + "/", false, "", 1); };
+  bucket_.send_all(ctx, ambiguous.size(), list_children, [&](size_t n, Result<S3Response> response) {
+    const size_t i = ambiguous[n];
+    const Result<ListingPage> page = bucket_.parse_list(std::move(response));
+    if (!page) {
+      infos[i] = std::unexpected(page.error());
+    } else if (!page->objects.empty()) {
+      infos[i] = directory_info(paths[i]);
+    }
+  });
   return infos;
 }
 
@@ -211,12 +198,7 @@ Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, u
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   const Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
-  Result<std::optional<Bucket::Content>> content = std::nullopt;
-  {
-    Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
-    if (!group) return std::unexpected(std::move(group.error()));
-    content = bucket_.parse_get(group->wait(group->start(Bucket::get_request(*key, offset, size))));
-  }
+  auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(*key, offset, size)));
   if (!content) return std::unexpected(std::move(content.error()));
   if (!*content || ((*content)->data.empty() && offset == 0)) {
     if (Result<void> is_file = check_not_directory(ctx, path, content->has_value()); !is_file) {
@@ -247,25 +229,19 @@ std::vector<Result<Bytes>> S3FileSystem::read_many(const Context& ctx, std::span
   if (!keys) return FileSystem::read_many(ctx, paths);
   std::vector<Result<Bytes>> results(paths.size());
   std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
-  {
-    Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
-    if (!group) return {paths.size(), Result<Bytes>(std::unexpected(group.error()))};
-    (void)run_requests(
-        *group, paths.size(), [&](size_t i) { return Bucket::get_request((*keys)[i], 0, 0); },
-        [&](size_t i, Result<S3Response> response) -> Result<void> {
-          Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
-          if (!content) {
-            results[i] = std::unexpected(std::move(content.error()));
-          } else if (!*content && is_internal_name(paths[i].name())) {
-            results[i] = fail_at(ErrorCode::not_found, paths[i]);
-          } else if (!*content || (*content)->data.empty()) {
-            ambiguous.push_back(i);
-          } else {
-            results[i] = std::move((*content)->data);
-          }
-          return {};
-        });
-  }
+  const auto get_object = [&](size_t i) { return Bucket::get_request((*keys)[i], 0, 0); };
+  bucket_.send_all(ctx, paths.size(), get_object, [&](size_t i, Result<S3Response> response) {
+    Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
+    if (!content) {
+      results[i] = std::unexpected(std::move(content.error()));
+    } else if (!*content && is_internal_name(paths[i].name())) {
+      results[i] = fail_at(ErrorCode::not_found, paths[i]);
+    } else if (!*content || (*content)->data.empty()) {
+      ambiguous.push_back(i);
+    } else {
+      results[i] = std::move((*content)->data);
+    }
+  });
   for (const size_t i : ambiguous) results[i] = read(ctx, paths[i], 0, 0);
   return results;
 }

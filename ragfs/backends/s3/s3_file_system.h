@@ -102,7 +102,6 @@ class S3FileSystem final : public FileSystem {
   Result<Bucket::Content> fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const;
   // Checks a path whose object is missing or empty. Errors: not_found, is_a_directory.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
-  Result<FileInfo> info_of(const Context& ctx, PathView path, const Result<std::optional<ObjectMeta>>& meta) const;
   // Lists all objects whose keys start with `prefix`.
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
   // Deletes files before markers, because stores backed by a file system only delete the marker of an empty directory.
@@ -121,6 +120,9 @@ class S3FileSystem final : public FileSystem {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
+  // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
+  Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
+                                     const ObjectMeta& old) const;
   // The caller holds the locks of both paths.
   Result<WriteResult> copy_locked(TrackedCall& call, PathView from, PathView to) const;
   Result<WriteResult> copy_object(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;

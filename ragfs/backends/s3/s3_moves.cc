@@ -89,8 +89,7 @@ KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vec
   return listed;
 }
 
-Result<std::vector<CopyCheck>> check_copies(const Bucket& bucket, const Context& ctx,
-                                            const std::vector<Bucket::Copy>& copies) {
+std::vector<CopyCheck> check_copies(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies) {
   const KeyRange sources = list_key_range(bucket, ctx, copies, &Bucket::Copy::from);
   const KeyRange targets = list_key_range(bucket, ctx, copies, &Bucket::Copy::to);
   std::vector<CopyCheck> checks(copies.size());
@@ -106,23 +105,19 @@ Result<std::vector<CopyCheck>> check_copies(const Bucket& bucket, const Context&
     checks[i].target_has_no_children = targets.is_complete && !targets.has_below(copies[i].to);
     if (!targets.is_complete) unlisted_targets.push_back(i);
   }
-  Result<RequestGroup> group = RequestGroup::begin(bucket.endpoint(), ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
   const size_t heads = unlisted_sources.size();
   const auto make_request = [&](size_t n) {
     return n < heads ? Bucket::head_request(copies[unlisted_sources[n]].from)
                      : Bucket::list_request(copies[unlisted_targets[n - heads]].to + "/", false, "", 1);
   };
-  (void)run_requests(*group, heads + unlisted_targets.size(), make_request,
-                     [&](size_t n, Result<S3Response> response) -> Result<void> {
-                       if (n < heads) {
-                         checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
-                       } else {
-                         const Result<ListingPage> page = bucket.parse_list(std::move(response));
-                         checks[unlisted_targets[n - heads]].target_has_no_children = page && page->objects.empty();
-                       }
-                       return {};
-                     });
+  bucket.send_all(ctx, heads + unlisted_targets.size(), make_request, [&](size_t n, Result<S3Response> response) {
+    if (n < heads) {
+      checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
+    } else {
+      const Result<ListingPage> page = bucket.parse_list(std::move(response));
+      checks[unlisted_targets[n - heads]].target_has_no_children = page && page->objects.empty();
+    }
+  });
   return checks;
 }
 
@@ -145,13 +140,12 @@ std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std
     if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
     const auto held = lock(call.ctx, locks);
     if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-    const Result<std::vector<CopyCheck>> checks = check_copies(bucket_, call.ctx, copies);
-    if (!checks) return {items.size(), Result<WriteResult>(std::unexpected(checks.error()))};
+    const std::vector<CopyCheck> checks = check_copies(bucket_, call.ctx, copies);
     std::vector<size_t> batched;
     std::vector<Bucket::Copy> batch;
     std::vector<Result<WriteResult>> results(items.size());
     for (size_t i = 0; i < items.size(); ++i) {
-      const auto& [source, target_has_no_children] = (*checks)[i];
+      const auto& [source, target_has_no_children] = checks[i];
       if (!source) {
         results[i] = std::unexpected(source.error());
       } else if (target_has_no_children && *source && (*source)->size > 0) {

@@ -5,6 +5,7 @@
 #include <array>
 
 #include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/base/drop_value.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -55,6 +56,14 @@ PutOptions S3FileSystem::put_options(PathView path) const {
   return options;
 }
 
+Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
+                                                 const ObjectMeta& old) const {
+  PutOptions options = put_options(path);
+  options.only_if_etag = old.etag;
+  options.write_ids = old.write_ids;
+  return bucket_.put(call, *codec_.file_key(path), data, std::move(options));
+}
+
 Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::vector<PathLockRequest>& requests) {
   return locks_.acquire(requests, ctx.deadline);
 }
@@ -63,8 +72,7 @@ Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::ve
 
 FlaggedResult<void> S3FileSystem::create(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    const Result<WriteResult> created = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
-    return created ? Result<void>{} : std::unexpected(created.error());
+    return drop_value(call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new)));
   });
 }
 
@@ -139,10 +147,7 @@ Result<WriteResult> S3FileSystem::rewrite(TrackedCall& call, PathView path, cons
     if (!old) return std::unexpected(old.error());
     Result<std::string> text = change(old->data.view());
     if (!text) return std::unexpected(std::move(text.error()));
-    PutOptions options = put_options(path);
-    options.only_if_etag = old->meta.etag;
-    options.write_ids = old->meta.write_ids;
-    const Bucket::PutResult written = bucket_.put(call, *codec_.file_key(path), *text, std::move(options));
+    const Bucket::PutResult written = put_if_unchanged(call, path, *text, old->meta);
     if (!written) return std::unexpected(written.error());
     if (*written) return result_of(text->size(), **written);
   }
@@ -156,11 +161,10 @@ FlaggedResult<void> S3FileSystem::truncate(const Context& ctx, PathView path, ui
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
     const Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) -> Result<std::string> {
-      std::string text(old.substr(0, size));
-      if (size <= old.size()) return text;
+      if (size <= old.size()) return std::string(old.substr(0, size));
       return patched(path, old, std::string_view("\0", 1), size - 1);
     });
-    return written ? Result<void>{} : std::unexpected(written.error());
+    return drop_value(written);
   });
 }
 
@@ -168,15 +172,13 @@ FlaggedResult<void> S3FileSystem::touch(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
     const Result<WriteResult> created = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
-    if (created || created.error().code != ErrorCode::already_exists) {
-      return created ? Result<void>{} : std::unexpected(created.error());
-    }
+    if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
     // Rewrite the object, because some stores keep the modification time when an object is copied onto itself.
     const Result<WriteResult> written =
         rewrite(call, path, [](std::string_view old) -> Result<std::string> { return std::string(old); });
-    return written ? Result<void>{} : std::unexpected(written.error());
+    return drop_value(written);
   });
 }
 
@@ -189,10 +191,7 @@ FlaggedResult<bool> S3FileSystem::compare_and_write(const Context& ctx, PathView
     if (!old && old.error().code == ErrorCode::not_found) return false;
     if (!old) return std::unexpected(old.error());
     if (old->data.view() != expected) return false;
-    PutOptions options = put_options(path);
-    options.only_if_etag = old->meta.etag;
-    options.write_ids = old->meta.write_ids;
-    const Bucket::PutResult written = bucket_.put(call, *codec_.file_key(path), replacement, std::move(options));
+    const Bucket::PutResult written = put_if_unchanged(call, path, replacement, old->meta);
     if (!written && written.error().code == ErrorCode::not_found) return false;
     if (!written) return std::unexpected(written.error());
     return written->has_value();
@@ -223,8 +222,7 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
     if (bucket_.config().markers == MarkerMode::none) return {};
     const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
-    const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body);
-    return created ? Result<void>{} : std::unexpected(created.error());
+    return drop_value(bucket_.put(call, *codec_.directory_key(path), body));
   });
 }
 

@@ -53,7 +53,14 @@ void append_escaped(std::string& out, std::string_view text) {
   }
 }
 
-int64_t seconds_to_ns(std::tm parts) { return static_cast<int64_t>(timegm(&parts)) * 1'000'000'000; }
+int64_t parse_time(std::string_view text, const char* format) {
+  std::tm parts{};
+  if (strptime(std::string(text).c_str(), format, &parts) == nullptr) return 0;
+  return static_cast<int64_t>(timegm(&parts)) * 1'000'000'000;
+}
+
+// Parses "2013-05-24T00:00:00.000Z", truncating it to seconds.
+int64_t parse_iso_time(std::string_view text) { return parse_time(text, "%Y-%m-%dT%H:%M:%S"); }
 
 }  // namespace
 
@@ -63,22 +70,14 @@ std::string_view without_quotes(std::string_view etag) {
   return etag;
 }
 
-int64_t parse_iso_time(std::string_view text) {
-  std::tm parts{};
-  return strptime(std::string(text).c_str(), "%Y-%m-%dT%H:%M:%S", &parts) == nullptr ? 0 : seconds_to_ns(parts);
-}
-
-int64_t parse_http_time(std::string_view text) {
-  std::tm parts{};
-  return strptime(std::string(text).c_str(), "%a, %d %b %Y %H:%M:%S", &parts) == nullptr ? 0 : seconds_to_ns(parts);
-}
+int64_t parse_http_time(std::string_view text) { return parse_time(text, "%a, %d %b %Y %H:%M:%S"); }
 
 std::optional<S3Error> parse_error(std::string_view body) {
   pugi::xml_document document;
   if (body.empty() || !document.load_buffer(body.data(), body.size(), kParse)) return std::nullopt;
   const pugi::xml_node error = document.child("Error");
   if (!error) return std::nullopt;
-  return S3Error{text(error, "Code"), text(error, "Message"), text(error, "RequestId"), text(error, "Region")};
+  return S3Error{text(error, "Code"), text(error, "Message"), text(error, "Region")};
 }
 
 Result<ListingPage> parse_listing(std::string_view body) {

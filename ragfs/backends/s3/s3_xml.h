@@ -18,7 +18,6 @@ namespace ragfs::s3 {
 struct S3Error {
   std::string code;  // "NoSuchKey"
   std::string message;
-  std::string request_id;
   std::string region;  // the bucket's region, if the request went to the wrong one
 };
 // Returns nullopt if `body` is not an error document.
@@ -61,9 +60,7 @@ struct StoredObject {
 // Errors: invalid_data.
 Result<StoredObject> parse_stored(std::string_view body);
 
-// Parse "2013-05-24T00:00:00.000Z" and "Fri, 24 May 2013 00:00:00 GMT", respectively. The result is in nanoseconds
-// since the epoch, truncated to seconds, or 0 for invalid input.
-int64_t parse_iso_time(std::string_view text);
+// Parses "Fri, 24 May 2013 00:00:00 GMT". Returns nanoseconds since the epoch, or 0 for invalid input.
 int64_t parse_http_time(std::string_view text);
 std::string_view without_quotes(std::string_view etag);
 
