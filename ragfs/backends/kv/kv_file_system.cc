@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/clock.h"
 
@@ -35,6 +36,10 @@ KvFileSystem::KvFileSystem(const KvConfig& config)
 
 FileMeta KvFileSystem::Value::meta() const {
   return {.size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns, .version = "", .cacheable = false};
+}
+
+FileInfo KvFileSystem::Value::info(std::string_view name) const {
+  return {.name = std::string(name), .size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns};
 }
 
 KvFileSystem::Values::const_iterator KvFileSystem::first_below(PathView path) const {
@@ -68,9 +73,7 @@ void KvFileSystem::erase(Values::const_iterator it) {
 }
 
 FlaggedResult<void> KvFileSystem::create(const Context& ctx, PathView path) {
-  const auto created = write(ctx, path, "", 0, WriteFlag::create_new);
-  if (!created) return std::unexpected(created.error());
-  return {};
+  return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
 
 FlaggedResult<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
@@ -85,10 +88,8 @@ FlaggedResult<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, Pat
 FlaggedResult<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
-  if (!it) {
-    return it.error().code == ErrorCode::is_a_directory ? Result<void>(fail_at(ErrorCode::directory_not_empty, path))
-                                                        : std::unexpected(it.error());
-  }
+  if (!it && it.error().code == ErrorCode::is_a_directory) return fail_at(ErrorCode::directory_not_empty, path);
+  if (!it) return std::unexpected(it.error());
   erase(*it);
   return {};
 }
@@ -170,17 +171,13 @@ FlaggedResult<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path
   if (size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
   std::string content = (*it)->second.bytes.str();
   content.resize(size);
-  const auto stored = put(path, Bytes::from_string(std::move(content)));
-  if (!stored) return std::unexpected(stored.error());
-  return {};
+  return drop_value(put(path, Bytes::from_string(std::move(content))));
 }
 
 FlaggedResult<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = values_.find(path.text());
-  const auto stored = put(path, it == values_.end() ? Bytes() : it->second.bytes);
-  if (!stored) return std::unexpected(stored.error());
-  return {};
+  return drop_value(put(path, it == values_.end() ? Bytes() : it->second.bytes));
 }
 
 FlaggedResult<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
@@ -204,10 +201,7 @@ FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx
     if (exact == values_.end()) {
       entries.push_back(directory_info(name));
     } else if (exact == it) {
-      entries.push_back({.name = std::string(name),
-                         .size = exact->second.bytes.size(),
-                         .mode = kDefaultFileMode,
-                         .mtime_ns = exact->second.mtime_ns});
+      entries.push_back(exact->second.info(name));
     }
     // Skip the subtree of this name ('0' follows '/'). A plain value advances by one key only, because names such as
     // "a.b" sort between "a" and "a/".
@@ -220,12 +214,7 @@ Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return directory_info("/");
   const ForkSafeReaderLock lock(lock_);
   const auto it = values_.find(path.text());
-  if (it != values_.end()) {
-    return FileInfo{.name = std::string(path.name()),
-                    .size = it->second.bytes.size(),
-                    .mode = kDefaultFileMode,
-                    .mtime_ns = it->second.mtime_ns};
-  }
+  if (it != values_.end()) return it->second.info(path.name());
   if (first_below(path) == values_.end()) return fail_at(ErrorCode::not_found, path);
   return directory_info(path.name());
 }

@@ -59,6 +59,7 @@ class KvFileSystem final : public FileSystem {
     Bytes bytes;
     int64_t mtime_ns = 0;
     FileMeta meta() const;
+    FileInfo info(std::string_view name) const;
   };
   using Values = std::map<std::string, Value, std::less<>>;
 

@@ -2,15 +2,24 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
 namespace {
 
-std::string random_identity() { return fmt::format("mem:{:016x}{:016x}", random_u64(), random_u64()); }
-
 constexpr uint32_t kModeBits = 07777;
+
+// Checks that `source` may replace `target`, which is nullptr if `to` does not exist.
+Result<void> check_rename_target(PathView from, PathView to, const MemNode& source, const MemNode* target) {
+  if (target == nullptr) return {};
+  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  if (source.is_dir && !target->is_dir) return fail_at(ErrorCode::not_a_directory, to);
+  if (!source.is_dir && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
+  if (!target->children.empty()) return fail_at(ErrorCode::directory_not_empty, to);
+  return {};
+}
 
 }  // namespace
 
@@ -29,15 +38,13 @@ MemFileSystem::MemFileSystem(const MemConfig& config, const Clock& clock)
     : config_(config), clock_(clock), root_(std::make_unique<MemNode>()) {
   traits_.type = "memfs";
   traits_.process_local = true;
-  traits_.identity = random_identity();
+  traits_.identity = fmt::format("mem:{:016x}{:016x}", random_u64(), random_u64());
   traits_.listings_prove_absence = true;
   traits_.directory_times = true;
   root_->is_dir = true;
   root_->mode = kDefaultDirMode;
   root_->mtime_ns = clock_.wall_ns();
 }
-
-MemFileSystem::~MemFileSystem() = default;
 
 // --- helpers ---
 
@@ -89,6 +96,15 @@ Result<MemNode*> MemFileSystem::add_child(MemNode& parent, PathView path, bool i
   return parent.children.emplace(std::string(path.name()), std::move(node)).first->second.get();
 }
 
+Result<void> MemFileSystem::create_node(PathView path, bool is_dir, uint32_t mode) {
+  const ForkSafeWriterLock lock(lock_);
+  if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
+  auto parent = mem_find_parent(*root_, path);
+  if (!parent) return std::unexpected(std::move(parent.error()));
+  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
+  return drop_value(add_child(**parent, path, is_dir, mode));
+}
+
 Result<MemNode*> MemFileSystem::find_or_add_file(PathView path) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   auto parent = mem_find_parent(*root_, path);
@@ -135,16 +151,6 @@ void MemFileSystem::destroy(std::string_view name, std::unique_ptr<MemNode> node
   used_entries_ -= usage.entries;
 }
 
-Result<void> MemFileSystem::check_rename_target(PathView from, PathView to, const MemNode& source,
-                                                const MemNode* target) const {
-  if (target == nullptr) return {};
-  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  if (source.is_dir && !target->is_dir) return fail_at(ErrorCode::not_a_directory, to);
-  if (!source.is_dir && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-  if (!target->children.empty()) return fail_at(ErrorCode::directory_not_empty, to);
-  return {};
-}
-
 std::unique_ptr<MemNode> MemFileSystem::move_node(PathView from, PathView to) {
   std::unique_ptr<MemNode> source = detach(from);
   used_bytes_ += mem_node_cost(to.name());
@@ -172,25 +178,11 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
 // --- FileSystem ---
 
 FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
-  const ForkSafeWriterLock lock(lock_);
-  if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
-  auto parent = mem_find_parent(*root_, path);
-  if (!parent) return std::unexpected(std::move(parent.error()));
-  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  auto created = add_child(**parent, path, false, kDefaultFileMode);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return {};
+  return create_node(path, /*is_dir=*/false, kDefaultFileMode);
 }
 
 FlaggedResult<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
-  const ForkSafeWriterLock lock(lock_);
-  if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
-  auto parent = mem_find_parent(*root_, path);
-  if (!parent) return std::unexpected(std::move(parent.error()));
-  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  auto created = add_child(**parent, path, true, mode);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return {};
+  return create_node(path, /*is_dir=*/true, mode);
 }
 
 FlaggedResult<void> MemFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
@@ -263,11 +255,9 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
 
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
-  if (flag == WriteFlag::create_new && mem_find(*root_, path) != nullptr) {
-    return fail_at(ErrorCode::already_exists, path);
-  }
+  const MemNode* existing = mem_find(*root_, path);
+  if (flag == WriteFlag::create_new && existing != nullptr) return fail_at(ErrorCode::already_exists, path);
   const bool may_create = flag == WriteFlag::create || flag == WriteFlag::create_new;
-  MemNode* existing = mem_find(*root_, path);
   if (whole_file) {
     const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
     const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;

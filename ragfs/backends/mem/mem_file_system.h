@@ -24,7 +24,6 @@ class MemFileSystem final : public FileSystem {
   // Creates an empty tree with a random identity. `clock` provides modification times and must outlive the file system.
   // Errors: config.
   static Result<std::unique_ptr<MemFileSystem>> open(const MemConfig& config, const Clock& clock = Clock::system());
-  ~MemFileSystem() override;
 
   const FileSystemTraits& traits() const override { return traits_; }
 
@@ -65,6 +64,8 @@ class MemFileSystem final : public FileSystem {
   Result<MemNode*> find_file(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
   // Creates a child of `parent` and adds it to the usage. Errors: full.
   Result<MemNode*> add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) RAGFS_REQUIRES(lock_);
+  // Implements create() and mkdir(). Takes the lock.
+  Result<void> create_node(PathView path, bool is_dir, uint32_t mode);
   // Errors: those of mem_find_parent(), is_a_directory, full.
   Result<MemNode*> find_or_add_file(PathView path) RAGFS_REQUIRES(lock_);
   // Creates the missing ancestors of `path`. Errors: not_a_directory, full.
@@ -73,8 +74,6 @@ class MemFileSystem final : public FileSystem {
   std::unique_ptr<MemNode> detach(PathView path) RAGFS_REQUIRES(lock_);
   // Frees a detached subtree and subtracts it from the usage.
   void destroy(std::string_view name, std::unique_ptr<MemNode> node);
-  // Checks that `source` may replace `target`, which is nullptr if `to` does not exist.
-  Result<void> check_rename_target(PathView from, PathView to, const MemNode& source, const MemNode* target) const;
   // Moves `from` to `to` and returns the replaced node, if any. The caller has validated the move.
   std::unique_ptr<MemNode> move_node(PathView from, PathView to) RAGFS_REQUIRES(lock_);
   // Replaces the content and updates time, version and usage. The caller has called check_capacity().

@@ -29,11 +29,7 @@ FileInfo MemNode::info(std::string_view name) const {
 }
 
 FileMeta MemNode::meta() const {
-  return {.size = content.size(),
-          .mode = mode,
-          .mtime_ns = mtime_ns,
-          .version = fmt::format("{}", version),
-          .cacheable = true};
+  return {.size = content.size(), .mode = mode, .mtime_ns = mtime_ns, .version = fmt::format("{}", version)};
 }
 
 MemNode* MemNode::child(std::string_view name) const {
@@ -71,10 +67,8 @@ Result<MemNode*> mem_find_parent(MemNode& root, PathView path) {
     node = node->child(name);
     return node != nullptr;
   });
-  if (node == nullptr) {
-    return fail(below_file ? ErrorCode::not_a_directory : ErrorCode::not_found, std::string(parent.text()));
-  }
-  if (!node->is_dir) return fail(ErrorCode::not_a_directory, std::string(parent.text()));
+  if (node == nullptr) return fail_at(below_file ? ErrorCode::not_a_directory : ErrorCode::not_found, parent);
+  if (!node->is_dir) return fail_at(ErrorCode::not_a_directory, parent);
   return node;
 }
 

@@ -1,4 +1,4 @@
-// The in-memory queue store. Its messages are lost when the process exits.
+// The in-memory queue store, whose messages are lost when the process exits, and the functions that all stores share.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -20,9 +20,7 @@ class MemoryQueueStore final : public QueueStore {
 
   Result<void> create(std::string_view queue) override {
     const ForkSafeLock lock(mutex_);
-    if (queues_.contains(queue)) {
-      return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
-    }
+    if (queues_.contains(queue)) return queue_already_exists(queue);
     queues_.emplace(queue, Queue());
     return {};
   }
@@ -54,7 +52,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<void> push(std::string_view name, const QueueMessage& message) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     if (total_ >= config_.max_messages)
       return fail(ErrorCode::full, "the in-memory queues have reached max_messages; dequeue and acknowledge some");
     queue->pending.push_back(message);
@@ -65,7 +63,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<std::optional<QueueMessage>> take(std::string_view name) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     const int64_t now_ns = Clock::system().monotonic_ns();
     const int64_t visibility_ns = config_.visibility_timeout_secs * 1'000'000'000;
     if (visibility_ns > 0 && !queue->taken.empty() && queue->taken.front().since_ns <= now_ns - visibility_ns) {
@@ -86,7 +84,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<std::optional<QueueMessage>> peek(std::string_view name) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     if (queue->pending.empty()) return std::optional<QueueMessage>();
     return queue->pending.front();
   }
@@ -94,7 +92,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<std::vector<QueueMessage>> messages(std::string_view name) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     std::vector<QueueMessage> all;
     for (const Taken& taken : queue->taken) all.push_back(taken.message);
     all.insert(all.end(), queue->pending.begin(), queue->pending.end());
@@ -104,14 +102,14 @@ class MemoryQueueStore final : public QueueStore {
   Result<QueueStatus> status(std::string_view name) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     return QueueStatus{.pending = queue->pending.size(), .processing = queue->taken.size()};
   }
 
   Result<void> clear(std::string_view name) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     total_ -= queue->pending.size() + queue->taken.size();
     *queue = Queue();
     return {};
@@ -120,7 +118,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<void> acknowledge(std::string_view name, std::string_view id) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
-    if (queue == nullptr) return missing(name);
+    if (queue == nullptr) return queue_not_found(name);
     const auto has_id = [&](const Taken& taken) { return taken.message.id == id; };
     total_ -= std::erase_if(queue->taken, has_id);
     return {};
@@ -140,9 +138,6 @@ class MemoryQueueStore final : public QueueStore {
     const auto it = queues_.find(name);
     return it == queues_.end() ? nullptr : &it->second;
   }
-  static std::unexpected<Error> missing(std::string_view name) {
-    return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", name));
-  }
 
   const QueueConfig config_;
   Mutex mutex_;
@@ -151,6 +146,20 @@ class MemoryQueueStore final : public QueueStore {
 };
 
 }  // namespace
+
+Result<void> QueueStore::check_exists(std::string_view queue) {
+  const auto found = exists(queue);
+  if (!found) return std::unexpected(found.error());
+  return *found ? Result<void>() : queue_not_found(queue);
+}
+
+std::unexpected<Error> queue_not_found(std::string_view queue) {
+  return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", queue));
+}
+
+std::unexpected<Error> queue_already_exists(std::string_view queue) {
+  return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
+}
 
 bool is_queue_or_below(std::string_view name, std::string_view queue) {
   return name.starts_with(queue) && (name.size() == queue.size() || name[queue.size()] == '/');

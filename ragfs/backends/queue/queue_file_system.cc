@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/line_search.h"
@@ -66,8 +67,7 @@ Json message_json(const QueueMessage& message) {
   Json out;
   out["id"] = message.id;
   out["data"] = message.data;
-  constexpr double kNsPerSec = 1e9;
-  out["timestamp"] = static_cast<double>(message.timestamp_ns) / kNsPerSec;
+  out["timestamp"] = static_cast<double>(message.timestamp_ns) / static_cast<double>(kNsPerSec);
   return out;
 }
 
@@ -149,7 +149,7 @@ FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView
   if (target.control != nullptr) return unsupported("remove");
   const auto removed = store_->remove(target.queue);
   if (!removed) return std::unexpected(removed.error());
-  if (*removed == 0) return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", target.queue));
+  if (*removed == 0) return queue_not_found(target.queue);
   return {};
 }
 
@@ -190,9 +190,7 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
 Result<FileContent> QueueFileSystem::read_file(const Context& ctx, PathView path) {
   auto data = read(ctx, path, 0, 0);
   if (!data) return std::unexpected(std::move(data.error()));
-  FileMeta meta;
-  meta.size = data->size();
-  meta.cacheable = false;
+  FileMeta meta{.size = data->size(), .cacheable = false};
   return FileContent{std::move(*data), std::move(meta)};
 }
 
@@ -213,10 +211,7 @@ Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot write to '{}'. Use enqueue, clear, or ack", name));
   }
   if (!status) return std::unexpected(std::move(status.error()));
-  WriteResult result;
-  result.bytes = data.size();
-  result.meta.cacheable = false;
-  return result;
+  return WriteResult{.bytes = data.size(), .meta = {.cacheable = false}};
 }
 
 FlaggedResult<void> QueueFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
@@ -258,7 +253,7 @@ Result<FileInfo> QueueFileSystem::stat(const Context& /*ctx*/, PathView path) {
   if (target.control != nullptr) return info_of(target.control->name, false, target.control->mode);
   const auto found = store_->exists(target.queue);
   if (!found) return std::unexpected(found.error());
-  if (!*found) return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", target.queue));
+  if (!*found) return queue_not_found(target.queue);
   return info_of(path.name(), true, kDefaultDirMode);
 }
 
@@ -267,8 +262,7 @@ Result<void> QueueFileSystem::grep(const Context& ctx, PathView path, const Grep
   if (auto valid = LinePattern::compile(options.pattern, options.case_insensitive); !valid) {
     return std::unexpected(std::move(valid.error()));
   }
-  auto info = stat(ctx, path);
-  return info ? Result<void>() : std::unexpected(std::move(info.error()));
+  return drop_value(stat(ctx, path));
 }
 
 FlaggedResult<void> QueueFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {

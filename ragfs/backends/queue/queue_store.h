@@ -69,7 +69,14 @@ class QueueStore {
   virtual Result<void> clear(std::string_view queue) = 0;
   // Deletes a delivered message. An unknown ID is not an error.
   virtual Result<void> acknowledge(std::string_view queue, std::string_view id) = 0;
+
+ protected:
+  // Errors: not_found, and those of exists().
+  Result<void> check_exists(std::string_view queue);
 };
+
+std::unexpected<Error> queue_not_found(std::string_view queue);
+std::unexpected<Error> queue_already_exists(std::string_view queue);
 
 // Whether `name` is `queue` or nested in it.
 bool is_queue_or_below(std::string_view name, std::string_view queue);

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/backends/queue/message_text.h"
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 
@@ -102,10 +103,6 @@ end
 return 1
 )lua";
 
-std::unexpected<Error> queue_not_found(std::string_view queue) {
-  return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", queue));
-}
-
 std::unexpected<Error> io_error(const Error& error) { return fail(ErrorCode::io, "queues in Redis: " + error.text()); }
 
 int64_t now_secs() { return Clock::system().wall_ns() / kNsPerSec; }
@@ -178,21 +175,12 @@ Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_vi
   return reply;
 }
 
-Result<void> RedisQueueStore::check_exists(std::string_view queue) {
-  const auto found = exists(queue);
-  if (!found) return std::unexpected(found.error());
-  if (!*found) return queue_not_found(queue);
-  return {};
-}
-
 Result<void> RedisQueueStore::create(std::string_view queue) {
   const auto added = call({"SADD", prefix_ + "names", queue});
   if (!added) return std::unexpected(added.error());
-  if (added->integer == 0) return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
+  if (added->integer == 0) return queue_already_exists(queue);
   const std::string now = std::to_string(now_secs());
-  const auto stored = call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now});
-  if (!stored) return std::unexpected(stored.error());
-  return {};
+  return drop_value(call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now}));
 }
 
 Result<std::vector<std::string>> RedisQueueStore::names() {
@@ -211,10 +199,11 @@ Result<bool> RedisQueueStore::exists(std::string_view queue) {
 }
 
 Result<void> RedisQueueStore::delete_messages(std::string_view queue) {
-  forget(queue);
-  const auto cleared = run(clear_, queue, {key(queue, "pending"), key(queue, "processing")}, {key(queue, "msg:")});
-  if (!cleared) return std::unexpected(cleared.error());
-  return {};
+  {
+    const MutexLock lock(mutex_);
+    std::erase_if(taken_, [&](const auto& entry) { return entry.second == queue; });
+  }
+  return drop_value(run(clear_, queue, {key(queue, "pending"), key(queue, "processing")}, {key(queue, "msg:")}));
 }
 
 Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
@@ -234,11 +223,9 @@ Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
 }
 
 Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& message) {
-  const auto pushed =
-      run(push_, queue, {prefix_ + "names", key(queue, "msg:" + message.id), key(queue, "pending"), key(queue, "meta")},
-          {std::string(queue), message.id, message_text(message), std::to_string(now_secs())});
-  if (!pushed) return std::unexpected(pushed.error());
-  return {};
+  return drop_value(run(push_, queue,
+                        {prefix_ + "names", key(queue, "msg:" + message.id), key(queue, "pending"), key(queue, "meta")},
+                        {std::string(queue), message.id, message_text(message), std::to_string(now_secs())}));
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
@@ -324,11 +311,6 @@ Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_vi
   return {};
 }
 
-void RedisQueueStore::forget(std::string_view queue) {
-  const MutexLock lock(mutex_);
-  std::erase_if(taken_, [&](const auto& entry) { return entry.second == queue; });
-}
-
 void RedisQueueStore::heartbeat_loop() {
   while (true) {
     heartbeat();
@@ -386,9 +368,7 @@ Result<void> RedisQueueStore::recover(const std::string& queue, bool is_leader) 
     if (!*in_progress) abandoned.emplace_back(member);
   }
   if (abandoned.empty()) return {};
-  const auto done = run(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned);
-  if (!done) return std::unexpected(done.error());
-  return {};
+  return drop_value(run(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned));
 }
 
 }  // namespace ragfs::redis

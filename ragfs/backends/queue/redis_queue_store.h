@@ -32,8 +32,6 @@ class RedisQueueStore final : public QueueStore {
     int64_t visibility_timeout_secs = 0;     // see QueueConfig; 0 = a live consumer keeps its messages indefinitely
   };
 
-  RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name)
-      : RedisQueueStore(std::move(redis), service_name, Times()) {}
   RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times);
   // Deletes the heartbeat key, so that other consumers can recover unacknowledged messages without waiting for it to
   // expire.
@@ -58,7 +56,6 @@ class RedisQueueStore final : public QueueStore {
   Result<RespValue> call(std::initializer_list<std::string_view> words);
   Result<RespValue> run(const RedisScript& script, std::string_view queue, const std::vector<std::string>& keys,
                         const std::vector<std::string>& arguments);
-  Result<void> check_exists(std::string_view queue);
   Result<void> delete_messages(std::string_view queue);
   void start_heartbeat();
   void reset_in_child();
@@ -68,8 +65,8 @@ class RedisQueueStore final : public QueueStore {
   Result<void> recover(const std::string& queue, bool is_leader);
   // Returns true if this store has received the message, or if the reply may still arrive.
   Result<bool> is_in_progress(std::string_view queue, std::string_view member);
+  // Returns true if the heartbeat key of `instance` exists. `known` caches the results during one recover().
   Result<bool> is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known);
-  void forget(std::string_view queue);
 
   const std::shared_ptr<RedisClient> redis_;
   const std::string prefix_;  // common prefix of all keys
@@ -84,8 +81,8 @@ class RedisQueueStore final : public QueueStore {
   Mutex mutex_;
   CondVar changed_;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::map<std::string, std::string, std::less<>> taken_
-      RAGFS_GUARDED_BY(mutex_);   // unacknowledged message ID -> queue
+  // The queue of each message that this store has delivered and that is not yet acknowledged, by message ID.
+  std::map<std::string, std::string, std::less<>> taken_ RAGFS_GUARDED_BY(mutex_);
   std::thread heartbeat_thread_;  // started under mutex_
   const ForkGuard fork_guard_;
 };

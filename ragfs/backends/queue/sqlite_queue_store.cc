@@ -13,6 +13,7 @@
 
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/backends/queue/queue_store.h"
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -134,9 +135,8 @@ class SqliteQueueStore final : public QueueStore {
   // Runs `operation` in a transaction and commits if it succeeds.
   template <typename Operation>
   std::invoke_result_t<Operation, Connection&> transact(Operation operation);
-  // Fails with not_found if the queue does not exist.
+  // Like check_exists(), inside a transaction.
   static Result<void> require(Connection& connection, std::string_view queue);
-  Result<void> check_exists(std::string_view queue);
   // Redelivers, under a new ID, the oldest message whose visibility timeout has expired.
   Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs);
 
@@ -144,10 +144,6 @@ class SqliteQueueStore final : public QueueStore {
   InUseLock in_use_lock_;
   sql::Pool pool_;
 };
-
-std::unexpected<Error> no_queue(std::string_view queue) {
-  return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", queue));
-}
 
 Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig& config) {
   auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
@@ -206,11 +202,9 @@ Result<void> SqliteQueueStore::prepare(bool recover) {
     if (!pages) return std::unexpected(pages.error());
     // auto_vacuum can be enabled only before the first table is created.
     const bool is_new = pages->rows.front().front().number == 0;
-    auto ready =
-        (*connection)
-            ->script(is_new ? "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL" : "PRAGMA journal_mode = WAL",
-                     Deadline::never());
-    if (!ready) return ready;
+    const std::string_view pragmas =
+        is_new ? "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL" : "PRAGMA journal_mode = WAL";
+    if (auto ready = (*connection)->script(pragmas, Deadline::never()); !ready) return ready;
   }
   return transact([&](Connection& connection) -> Result<void> {
     if (auto done = connection.script(kSchema, Deadline::never()); !done) return done;
@@ -218,25 +212,17 @@ Result<void> SqliteQueueStore::prepare(bool recover) {
     if (auto done = connection.script(kIndexes, Deadline::never()); !done) return done;
     if (!recover) return {};
     const int64_t cutoff_secs = Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs;
-    const auto recovered = run(connection,
-                               "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
-                               "WHERE status = 'processing' AND coalesce(processing_started_at, 0) <= ?",
-                               {cutoff_secs});
-    if (!recovered) return std::unexpected(recovered.error());
-    return {};
+    return drop_value(run(connection,
+                          "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
+                          "WHERE status = 'processing' AND coalesce(processing_started_at, 0) <= ?",
+                          {cutoff_secs}));
   });
 }
 
 Result<void> SqliteQueueStore::require(Connection& connection, std::string_view queue) {
   const auto found = run(connection, "SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue});
   if (!found) return std::unexpected(found.error());
-  return found->rows.empty() ? Result<void>(no_queue(queue)) : Result<void>();
-}
-
-Result<void> SqliteQueueStore::check_exists(std::string_view queue) {
-  const auto found = exists(queue);
-  if (!found) return std::unexpected(found.error());
-  return *found ? Result<void>() : no_queue(queue);
+  return found->rows.empty() ? Result<void>(queue_not_found(queue)) : Result<void>();
 }
 
 Result<void> SqliteQueueStore::create(std::string_view queue) {
@@ -244,7 +230,7 @@ Result<void> SqliteQueueStore::create(std::string_view queue) {
     const auto inserted = run(connection, "INSERT OR IGNORE INTO queue_metadata (queue_name) VALUES (?)", {queue});
     if (!inserted) return std::unexpected(inserted.error());
     if (inserted->changed == 1) return {};
-    return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
+    return queue_already_exists(queue);
   });
 }
 
@@ -289,10 +275,8 @@ Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& 
             "VALUES (?, ?, ?, ?, 'pending')",
             {queue, std::string_view(message.id), std::string_view(text), message.timestamp_ns / kNsPerSec});
     if (!added) return std::unexpected(added.error());
-    const auto updated =
-        run(connection, "UPDATE queue_metadata SET last_updated = strftime('%s', 'now') WHERE queue_name = ?", {queue});
-    if (!updated) return std::unexpected(updated.error());
-    return {};
+    return drop_value(run(
+        connection, "UPDATE queue_metadata SET last_updated = strftime('%s', 'now') WHERE queue_name = ?", {queue}));
   });
 }
 
@@ -391,20 +375,16 @@ Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
 Result<void> SqliteQueueStore::clear(std::string_view queue) {
   return transact([&](Connection& connection) -> Result<void> {
     if (auto found = require(connection, queue); !found) return found;
-    const auto dropped = run(connection, "DELETE FROM queue_messages WHERE queue_name = ?", {queue});
-    if (!dropped) return std::unexpected(dropped.error());
-    return {};
+    return drop_value(run(connection, "DELETE FROM queue_messages WHERE queue_name = ?", {queue}));
   });
 }
 
 Result<void> SqliteQueueStore::acknowledge(std::string_view queue, std::string_view id) {
   return transact([&](Connection& connection) -> Result<void> {
     if (auto found = require(connection, queue); !found) return found;
-    const auto dropped =
+    return drop_value(
         run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ? AND status = 'processing'",
-            {queue, id});
-    if (!dropped) return std::unexpected(dropped.error());
-    return {};
+            {queue, id}));
   });
 }
 

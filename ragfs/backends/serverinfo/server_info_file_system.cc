@@ -80,11 +80,7 @@ Result<Bytes> ServerInfoFileSystem::read(const Context& /*ctx*/, PathView path, 
 Result<FileContent> ServerInfoFileSystem::read_file(const Context& ctx, PathView path) {
   auto data = read(ctx, path, 0, 0);
   if (!data) return std::unexpected(std::move(data.error()));
-  FileMeta meta;
-  meta.size = data->size();
-  meta.mode = kFileMode;
-  meta.mtime_ns = Clock::system().wall_ns();
-  meta.cacheable = false;
+  FileMeta meta{.size = data->size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
   return FileContent{std::move(*data), std::move(meta)};
 }
 
