@@ -1,5 +1,7 @@
 // PrivacyMatcher: finds known secrets in a text and replaces each with its reference.
 //
+// A reference is the text that OpenViking stores in place of a secret, such as {{ov_privacy:...}}. The caller supplies
+// the references; they are not parsed here.
 // Of overlapping secrets, the leftmost and then the longest wins. Matching takes linear time in the length of the text.
 // privacy_extractor.h detects secrets that are not known.
 // Thread-safety: immutable.
@@ -23,9 +25,9 @@ class RE2;
 namespace ragfs::openviking {
 
 struct PrivacyHit {
-  size_t begin = 0;  // offset in code points
+  size_t begin = 0;  // offset of the secret in the input, in code points as in a Python str
   size_t end = 0;
-  std::string reference;
+  std::string reference;  // the ambiguous placeholder if the secret has several
 };
 
 struct PrivacyHits {

@@ -95,12 +95,13 @@ class DeterministicScheduler {
   int64_t now_ns_ = 1'000'000'000'000;
   int64_t wall_offset_ns_ = 1'700'000'000'000'000'000;
   uint64_t random_state_;
-  uint64_t sequence_ = 0;
+  uint64_t sequence_ = 0;  // gives threads of equal priority their FIFO order
   uint64_t switches_ = 0;
   std::optional<int> new_thread_priority_;
   std::vector<std::unique_ptr<ThreadState>> threads_;
   ThreadState* running_ = nullptr;
-  cpu_set_t saved_affinity_{};  // of the creating thread; restored by the destructor
+  // All threads are pinned to one CPU, which makes switches cheaper. The destructor restores the creator's affinity.
+  cpu_set_t saved_affinity_{};
 };
 
 #endif

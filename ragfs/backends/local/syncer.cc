@@ -35,7 +35,8 @@ int Syncer::sync_file(int fd) {
 }
 
 bool Syncer::try_syncfs(std::span<const int> fds) {
-  // Network and FUSE file systems may not pass syncfs on to their storage.
+  // Network and FUSE file systems may not pass syncfs on to their storage. uses_local_clock() accepts only known local
+  // file system types, so it excludes them.
   if (fds.size() < kMinSyncfsFiles || !uses_local_clock(files_, fds.front())) return false;
   struct stat first = {};
   if (files_.fstat(fds.front(), &first) < 0) return false;

@@ -17,6 +17,14 @@ namespace {
 
 constexpr int64_t kTimeoutMs = 2'000;
 
+// The scripts use these keys (docs/formats.md, "Queues in Redis"):
+//   names        set of all queue names
+//   message      the text of one message, under its ID
+//   pending      per queue: list of message IDs in delivery order
+//   processing   per queue: sorted set of the unacknowledged deliveries. A member is "ID|INSTANCE", where INSTANCE is
+//                the consumer. Its score is the time of the delivery in seconds.
+//   meta         per queue: hash of the creation and update times
+
 // KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
 // Returns false if the queue does not exist.
 constexpr std::string_view kPush = R"lua(
@@ -113,7 +121,7 @@ std::string message_id_of(std::string_view member) { return std::string(member.s
 
 RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times)
     : redis_(std::move(redis)),
-      prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),
+      prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),  // {NAME} is a Redis Cluster hash tag
       instance_(random_uuid()),
       times_(times),
       push_(kPush),

@@ -12,6 +12,7 @@ uint64_t first_block(uint64_t size) { return std::min(size, kBlockBytes); }
 
 }  // namespace
 
+// Requests the first block of the next files. RequestGroup sends max_parallel() requests at once and queues the rest.
 void ReadAhead::fill() {
   while (next_ < files_.size() && started_.size() < group_.max_parallel() * 2) {
     const File& file = files_[next_];
@@ -24,7 +25,7 @@ void ReadAhead::fill() {
 }
 
 Result<Bytes> ReadAhead::fetch_block(const std::string& key, uint64_t offset) {
-  size_t request_id = 0;
+  size_t request_id = 0;  // 0 = none; RequestGroup never issues this ID
   if (offset == 0) {
     while (request_id == 0) {
       fill();
@@ -35,7 +36,7 @@ Result<Bytes> ReadAhead::fetch_block(const std::string& key, uint64_t offset) {
       if (files_[first.file].key == key) {
         request_id = first.request_id;
       } else {
-        (void)group_.wait(first.request_id);
+        (void)group_.wait(first.request_id);  // the caller skipped this file
       }
     }
     fill();

@@ -68,6 +68,7 @@ const Dialect& dialect_of(Database database) {
   return database == Database::postgresql ? kPostgresDialect : kMariadbDialect;
 }
 
+// Creates or migrates the tables, and returns the backend identity.
 Result<std::string> prepare(const SqlConfig& config, sql::Connection& connection) {
   if (config.database == Database::sqlite) return prepare_sqlite(connection, config.db_path);
   return config.database == Database::postgresql ? prepare_postgres(connection) : prepare_mariadb(connection);
@@ -124,7 +125,7 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
-  auto connection = fs->pool_.take(Deadline::never(), true);
+  auto connection = fs->pool_.take(Deadline::never(), /*for_writing=*/true);
   if (!connection) return std::unexpected(std::move(connection.error()));
   auto identity = prepare(config, **connection);
   if (!identity) return std::unexpected(std::move(identity.error()));
@@ -139,6 +140,7 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   return fs;
 }
 
+// SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
 Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
   if (config_.database != Database::sqlite || traits_.durability != Durability::atomic) {
     return FileSystem::sync(ctx, path);
@@ -149,7 +151,7 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
   // A checkpoint syncs the log, and then the database.
   const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
   if (!result) return std::unexpected(result.error());
-  if (result->rows.front().front().number == 0) return {};
+  if (result->rows.front().front().number == 0) return {};  // the first column is 1 if the checkpoint was blocked
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
 }
 

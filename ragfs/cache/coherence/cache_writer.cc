@@ -59,8 +59,11 @@ void CacheWriter::erase_near(const MutationPlan& plan) {
 
 // A path through a symlink has its own lock, so two writes of one file can overlap, and only the backend knows which
 // came last. A write through a link records the target's subtree before it returns. If no such record is newer than our
-// start, either our value is the latest or a future record will invalidate it. Reading the epoch and registering
-// before that check keeps a sweep or a new epoch from dropping the record while our entry survives.
+// start, either our value is the latest or a future record will invalidate it. Otherwise the put is skipped.
+//
+// That future record must not be dropped while our entry is valid. Two steps before the check ensure this:
+// - The epoch is read first. If a new epoch drops the record, our entry has the old epoch and is invalid.
+// - The put registers as a near copy, although it is not one, because a sweep does not start while one is running.
 void CacheWriter::write_through(Update& update, std::span<const NewValue> values) {
   const uint64_t epoch = epochs_.current();
   if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutAfterAliasWrite)) return put(update, values, epoch);
@@ -68,6 +71,8 @@ void CacheWriter::write_through(Update& update, std::span<const NewValue> values
   if (registration && !was_written_through_alias(update)) put(update, values, epoch);
 }
 
+// True if a subtree record that covers a written file (`above`) is running or newer than our start, or if such a record
+// may have been dropped. observe() is lock-free but has false positives, which observe_exactly() rules out.
 bool CacheWriter::was_written_through_alias(const Update& update) const {
   const uint64_t start = update.start.sequence;
   const auto is_newer = [&](const Observation& records) {
@@ -83,7 +88,7 @@ bool CacheWriter::was_written_through_alias(const Update& update) const {
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const {
   const CachePath at(update.plan.backend(), value.path);
   EnvelopeInfo info = describe_entry(at, ObjectKind::file, value.meta);
-  info.epoch = epoch ^ at.backend->write_salt;
+  info.epoch = epoch ^ at.backend->write_salt;  // the effective epoch of this backend identity; see BackendDomain
   info.stamp = update.commit.sequence;
   // An external edit just after our backend call must not stay hidden for longer than `revalidate`.
   info.filled_at_ns = update.start.time_ns;
@@ -160,7 +165,7 @@ void CacheWriter::retire(const Update& update, const AffectedObject& object, boo
   if (!erased && rule_enabled(Rule::kRecordsSurviveFailedErase)) {
     return worker_.add(object, commit.sequence, commit.watermark, DeleteState::needed);
   }
-  if (worker_.deletes_may_be_undone()) return;
+  if (worker_.deletes_may_be_undone()) return;  // the record stays until the old entry has expired
   if (!(update.fills_ended && update.near_copies_ended) && rule_enabled(Rule::kSecondErase)) {
     const DeleteState state = update.fills_ended ? DeleteState::final : DeleteState::provisional;
     return worker_.add(object, commit.sequence, commit.watermark, state);

@@ -2,10 +2,12 @@
 //
 // A record with sequence number r may be dropped only when no older entry is in the cache or can appear there. That
 // requires a confirmed delete (or overwrite) that was issued after every fill that started below r had ended. A
-// mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5).
+// mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5). A mutation's
+// watermark identifies those older fills: it holds the numbers of the last fill and near copy begun at its commit.
 //
-// The worker also sweeps providers that can enumerate their entries, commits mutations whose backend call timed out,
-// and expires the marks of puts with an unknown outcome.
+// The worker also sweeps providers that can enumerate their entries, and expires the marks of puts with an unknown
+// outcome. A mutation whose backend call timed out stays running while the backend may still apply it; the worker
+// commits it after that time.
 // Bounds: at most `max_pending` queued records. Further records stay in the table, which is safe.
 // Thread-safety: all methods may be called from any thread. No lock is held across a provider call.
 #pragma once
@@ -33,7 +35,7 @@ namespace ragfs {
 enum class DeleteState : uint8_t {
   needed,       // not confirmed
   provisional,  // confirmed while an older fill was running, which may store the entry again
-  final,        // confirmed after all older fills; a copy may still reach the near cache
+  final,        // confirmed after all older fills; a running near copy may still store the old entry locally
 };
 
 class InvalidationWorker {
@@ -93,11 +95,14 @@ class InvalidationWorker {
   // The next record whose fills have ended or whose retry is due.
   std::optional<PendingRecord> take_due(int64_t now_ns);
   int64_t next_due_ns(int64_t now_ns) RAGFS_REQUIRES(mutex_);
+  // Deletes the stale entry and drops the record. Queues it again if the delete fails or older fills are running.
   void retire(PendingRecord record);
-  // True if the provider holds no entry older than the record.
+  // Deletes the entry unless that is known to be unnecessary. Returns false if the delete failed.
   bool ensure_deleted(const PendingRecord& record);
+  // True if a get shows that the entry is absent or up to date, which saves the second delete.
   bool holds_nothing_older(const PendingRecord& record);
   void commit_late_mutations(int64_t now_ns);
+  // Removes expired unknown-put marks, and drops the records of checkpoints whose entries have expired.
   void expire(int64_t now_ns);
   void sweep_if_due(int64_t now_ns);
 

@@ -40,13 +40,15 @@ static_assert(std::is_trivially_copyable_v<Header>);
 
 constexpr size_t kChecksumEnd = offsetof(Header, checksum) + sizeof(uint64_t);
 
+// The eight bytes before the checksum field. Using them as the seed makes the checksum cover them too.
 uint64_t seed_of(std::string_view object) {
   uint64_t seed = 0;
   std::memcpy(&seed, object.data(), sizeof seed);
   return seed;
 }
 
-// Hashes the head and uses the result as the payload's seed. For small entries this is faster than a streaming hash.
+// Hashes the head (Header, path and version) and uses the result as the payload's seed. For small entries this is
+// faster than a streaming hash.
 uint64_t checksum_of(std::string_view head, std::string_view payload) {
   return hash64(payload, hash64(head.substr(kChecksumEnd), seed_of(head)));
 }

@@ -1,14 +1,20 @@
-// EpochMonitor: obtains an epoch for a coherence domain, and checks in a background thread that it is still valid.
+// EpochMonitor: obtains an epoch for a CoherenceDomain, and checks in a background thread that it is still valid.
+//
+// The epoch pointer is a key in the provider that names the epoch and the run that claimed it. An older value there
+// means that the provider has rolled back and may have lost invalidations. A value from another process means that
+// there is a second writer. The cache is used only in the stage `active`:
 //
 //   bypassed   -> active       a claim succeeded. Except at the start, the epoch is always a new one.
-//   active     -> bypassed     the epoch ended: provider failover or rollback, a lost invalidation, or `new-epoch`
+//   active     -> bypassed     the epoch ended: provider failover or rollback, a lost invalidation, or the
+//                              command `ragfs cache new-epoch`
 //   any        -> superseded   the epoch pointer shows another writer
 //   superseded -> bypassed     request_rejoin()
+//   any        -> closed       RecoveryManager::close()
 //
 // While bypassed, the thread retries with exponential backoff. While active, it reads the epoch pointer every
 // `pointer_check_ms` and after each provider outage.
 // Thread-safety: all methods may be called from any thread. Call claim_at_start() and start_thread() at most once, in
-// this order. The StepLock must not be acquired while mutex_ is held.
+// this order. The StepLock serializes recovery steps, which do I/O. It must not be acquired while mutex_ is held.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +39,7 @@ struct RecoveryStatus {
   bool warm = false;    // this run resumed the previous run's epoch
   uint64_t claims = 0;  // successful writes of the epoch pointer
   uint64_t claims_failed = 0;
-  uint64_t rewritten = 0;  // times that the epoch pointer was found lost (see PointerState)
+  uint64_t rewritten = 0;  // times that the epoch pointer had to be written again (PointerState::lost)
   std::string reason;      // why the cache is bypassed or superseded
 };
 
@@ -63,7 +69,8 @@ class EpochMonitor {
 
   // Runs one iteration of the thread. Acquires the StepLock.
   void check(CoherenceDomain& domain);
-  // Accepts the writer in the current epoch pointer as a predecessor and wakes the thread. Requires the StepLock.
+  // Call it after the other writer has stopped. Its run ID in the epoch pointer no longer counts as a second writer, so
+  // the thread can claim a new epoch. Requires the StepLock.
   void request_rejoin();
   // Both wake the thread, and do not block.
   void on_epoch_ended();
@@ -80,6 +87,7 @@ class EpochMonitor {
   void run(CoherenceDomain& domain);
   void activate(CoherenceDomain& domain);
   void check_pointer(CoherenceDomain& domain);
+  // Ends the epoch and enters `superseded`, because `pointer` shows another writer.
   void yield_to(const EpochPointer& pointer, CoherenceDomain& domain);
   // Like EpochClaims::read_pointer(), but also reports an error in the status.
   Result<std::optional<EpochPointer>> read_pointer();

@@ -1,8 +1,10 @@
 // DiskIndex: the in-memory index of one disk. Maps a key hash to the location of its record.
 //
 // Keys and checksums are not stored here; the reader verifies them against the record. Each record has a generation, a
-// number that increases across runs, and the highest generation of a hash wins. PendingTombstones resolves races
-// between inserts and deletes.
+// number that increases across runs, and the highest generation of a hash wins.
+//
+// A record is inserted only after its bucket has been written or recovered, so a delete in the meantime finds nothing
+// to remove. PendingTombstones remembers such a delete and rejects the later insert.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -47,7 +49,7 @@ class DiskIndex {
   std::optional<DiskIndexEntry> peek(uint64_t hash) { return lookup(hash, 0); }
 
   // Returns false if the key was deleted, a higher generation is present, or the index is disabled. An entry of the
-  // same generation is replaced, because its record has moved.
+  // same generation is replaced, because the record was rewritten to another bucket.
   bool insert(const DiskIndexEntry& entry) {
     return pending_tombstones_.insert_if_live(entry.hash, entry.generation, [&] { return upsert(entry, true); });
   }
@@ -56,6 +58,7 @@ class DiskIndex {
     return pending_tombstones_.insert_if_live(entry.hash, entry.generation, [&] { return upsert(entry, false); });
   }
 
+  // If either field is set, the key may be on disk, and the caller must log a tombstone.
   struct Removed {
     bool was_indexed = false;
     bool in_flight = false;  // a write or recovery in progress may include this hash
@@ -88,7 +91,8 @@ class DiskIndex {
     return true;
   }
 
-  // Makes all lookups and inserts fail, in constant time. free_memory() can then run in the background.
+  // For a fenced disk: makes all lookups and inserts fail, in constant time. free_memory() can then run in the
+  // background.
   void disable() { disabled_.store(true); }
   void free_memory() {
     for (Shard& shard : shards_) {
@@ -98,7 +102,8 @@ class DiskIndex {
     }
   }
 
-  // Callers of insert() and insert_recovered() open a window here first.
+  // Deletes are remembered only while a PendingTombstones::Window exists. Callers of insert() and insert_recovered()
+  // create one before they decide which records are live, and keep it until the inserts are done.
   PendingTombstones& pending_tombstones() { return pending_tombstones_; }
   uint64_t size() const {
     return sum([](const FlatTable<DiskIndexEntry>& table) { return table.size(); });
