@@ -57,10 +57,9 @@ const FileKeys& file_keys() {
 }
 
 py::object exception_class(const std::string& type) {
-  if (type.ends_with("Error") && !type.starts_with("AGFS") && type != "LockAcquisitionError") {
-    return py::module_::import("builtins").attr(type.c_str());
-  }
-  const char* module = type == "LockAcquisitionError" ? "openviking.storage.errors" : "openviking.pyagfs";
+  const char* module = "builtins";
+  if (type.starts_with("AGFS") || type == "GitConcurrentCommitError") module = "openviking.pyagfs";
+  if (type == "LockAcquisitionError") module = "openviking.storage.errors";
   return py::module_::import(module).attr(type.c_str());
 }
 
