@@ -353,8 +353,10 @@ TEST(EngineHost, TheFirstSuccessAfterAFailureReportsTheNewIncarnation) {
     const auto provider = EngineProvider::create(config).value();
     ASSERT_FALSE(provider->erase(CacheKey("file:a"), soon()));
     const std::string before = provider->incarnation();
+    const double changes_before = metric(*provider, "incarnations_total");
     ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
     EXPECT_NE(provider->incarnation(), before) << "in_process: " << in_process;
+    EXPECT_GT(metric(*provider, "incarnations_total"), changes_before) << "in_process: " << in_process;
   }
 }
 
