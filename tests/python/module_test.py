@@ -117,6 +117,40 @@ def test_rejects_dynamic_provider():
     assert run_python("-c", DYNAMIC_PROVIDER) == "done"
 
 
+# With an empty path, each SQLite connection has a separate database, so the threads must share one connection.
+TEMPORARY_DATABASE = """
+import threading
+from concurrent.futures import ThreadPoolExecutor
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+THREADS, FILES = 4, 20
+client = ragfs_python.RAGFSBindingClient()
+client.mount("sqlfs", "/sql", {"db_path": ""})
+paths = [[f"/sql/{thread}-{file}" for file in range(FILES)] for thread in range(THREADS)]
+barrier = threading.Barrier(THREADS, timeout=60)
+
+def write(own):
+    barrier.wait()
+    for path in own:
+        client.write(path, path.encode())
+
+def read_all(_):
+    barrier.wait()
+    for path in sum(paths, []):
+        assert client.read(path) == path.encode(), path
+
+with ThreadPoolExecutor(THREADS) as pool:
+    list(pool.map(write, paths))
+    list(pool.map(read_all, paths))
+print("done")
+"""
+
+
+def test_threads_share_sqlfs_with_empty_db_path():
+    assert run_python("-c", TEMPORARY_DATABASE) == "done"
+
+
 def test_rejects_writes_while_another_process_caches():
     run_script("without_cache.py", WITH_CACHE=config_file(EMBEDDED))
 
