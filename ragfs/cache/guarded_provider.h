@@ -59,8 +59,7 @@ struct GuardCounts {
 
 class GuardedProvider {
  public:
-  // `config` must be valid.
-  GuardedProvider(std::shared_ptr<CacheProvider> provider, GuardConfig config);
+  GuardedProvider(std::shared_ptr<CacheProvider> provider, GuardConfig config);  // `config` must be valid
 
   std::string_view name() const { return provider_->name(); }
   const ProviderCapabilities& capabilities() const { return capabilities_; }
@@ -135,8 +134,7 @@ class GuardedProvider {
   void count_success();
   void open_breaker_locked() RAGFS_REQUIRES(mutex_);
   void end_open_period_locked() RAGFS_REQUIRES(mutex_);
-  // Does nothing while detached.
-  void change_state(BreakerState to);
+  void change_state(BreakerState to);  // does nothing while detached
   void check_incarnation();
   // Returns `histogram` if this call is sampled, otherwise nullptr.
   LatencyHistogram* timed(LatencyHistogram& histogram) const;

@@ -24,7 +24,7 @@ struct CachedMountConfig {
   std::string identity;               // for keys and records; "" = the backend's own
   std::string identity_prefix = "/";  // the backend's root within the identity, for nested mounts of one tree
   bool enabled = true;
-  IdentityUse use;             // applies if this is the identity's first mount
+  IdentityUse use;             // shared, process-local, etc.; applies if this is the identity's first mount
   int64_t revalidate_ms = 0;   // older entries are compared with the backend's version; 0 = never
   bool cached_walks = true;    // tree and glob use cached listings instead of the backend's implementation
   bool cached_grep = false;    // grep reads files through the cache and fills it
@@ -45,7 +45,7 @@ class MountState {
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
   const MountPolicy& policy() const { return policy_; }
-  bool is_shared() const { return identity_->use.shared; }
+  bool is_shared() const { return identity_->use.shared; }  // other processes write the backend too
   // False if the backend has no identity or ignores case.
   bool is_cacheable() const { return cacheable_; }
 
@@ -60,7 +60,7 @@ class MountState {
   bool uses_cache() const { return enabled() && cacheable_ && !root_moved(); }
   // True if `path` may be served and filled.
   bool serves(PathView path) const { return uses_cache() && !policy_.bypasses(path); }
-  // A cheaper test for hits: it skips the names that are never stored.
+  // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
   bool revalidates() const { return revalidate_ns_ != 0; }
@@ -74,7 +74,7 @@ class MountState {
   std::optional<PathView> to_mount_path(const std::string& identity_path) const;
 
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
-  void track_read(PathView path, ObjectKind kind) {
+  void track_read(PathView path, ObjectKind kind) {  // samples the read for the hot keys
     const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
     if (reads != 0) [[unlikely]]
       add_hot_key(path, kind, reads);
@@ -119,7 +119,7 @@ class MountPath {
   MountPath(const MountPath&) = delete;
   MountPath& operator=(const MountPath&) = delete;
 
-  const PathView path;  // for the backend
+  const PathView path;  // relative to the mount: for the backend
 
  private:
   static std::string add_prefix(const std::string& prefix, PathView path) {
@@ -129,7 +129,7 @@ class MountPath {
   const std::string prefixed_;
 
  public:
-  const CachePath at;  // for keys, records and locks
+  const CachePath at;  // relative to the identity's root: for keys, records and locks
 };
 
 }  // namespace ragfs

@@ -52,8 +52,7 @@ class NearTier {
 
   void count(NearCounter counter) noexcept { counters_.add(static_cast<size_t>(counter)); }
   uint64_t read(NearCounter counter) const noexcept { return counters_.read(static_cast<size_t>(counter)); }
-  // Names begin with "near_".
-  std::vector<ProviderMetric> metrics() const;
+  std::vector<ProviderMetric> metrics() const;  // names begin with "near_"
 
  private:
   const std::shared_ptr<CacheProvider> memory_;

@@ -54,8 +54,7 @@ enum class CacheClass : uint8_t {
   cacheable,
 };
 
-// `write` means a whole-file write.
-enum class CacheOp : uint8_t { read, list, stat, write };
+enum class CacheOp : uint8_t { read, list, stat, write };  // `write` means a whole-file write
 
 // What one call may do with the cache.
 struct CacheDecision {
@@ -79,7 +78,6 @@ class MountPolicy {
   bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
   // The caller must also apply the mount's own settings (cache off, shared backend).
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
-  // True if some paths are of the class negative_only.
   bool has_negative_only() const { return !negative_only_.empty() && config_.negative_ttl_ms != 0; }
   const CachePolicyConfig& config() const { return config_; }
 

@@ -57,7 +57,7 @@ class ReadExecutor {
   CondVar worker_finished_;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
-  std::deque<std::shared_ptr<Batch>> tickets_ RAGFS_GUARDED_BY(mutex_);
+  std::deque<std::shared_ptr<Batch>> tickets_ RAGFS_GUARDED_BY(mutex_);  // one element per requested worker
   std::vector<Thread> threads_ RAGFS_GUARDED_BY(mutex_);
 };
 

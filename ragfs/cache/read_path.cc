@@ -31,6 +31,7 @@ Result<Bytes> data_of_file(Result<FileContent> content, FileMeta* meta) {
 Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta) {
   const MountPath target(mount_, path);
   const bool is_range = offset != 0 || size != 0;
+  // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
   std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
                               : meta == nullptr                         ? try_payload(target)
                                                 : data_of_hit(try_find(target, ObjectKind::file), meta);
@@ -39,7 +40,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
     mount_.counters().add(CacheCounter::bypass);
   } else {
     if (!data) data = data_of_hit(find_file(ctx, target), meta);
-    if (data && verifier_.accepts_hit(ctx, path)) {
+    if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
       count_hit(path, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
@@ -61,7 +62,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
   const MountPath target(mount_, path);
   std::optional<Bytes> data = try_payload(target);
-  if (data && verifier_.defers_hit()) data.reset();
+  if (data && verifier_.defers_hit()) data.reset();  // sampled: the comparison would block, so report a miss
   if (data) count_hit(path, *data, /*triggers_read_ahead=*/true);
   return data;
 }

@@ -58,7 +58,7 @@ class ReadPath {
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
 
-  // Batches and walks do not trigger read-ahead.
+  // These update the counters and notify ReadAhead, which may start a prefetch. Batches and walks pass false.
   void count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
   void count_listing_hit(PathView path);

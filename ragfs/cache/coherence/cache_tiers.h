@@ -23,8 +23,7 @@ class CacheTiers {
 
   const KeySpace& keys() const { return keys_; }
   GuardedProvider& provider() { return provider_; }
-  // nullptr if there is no near cache.
-  NearTier* near() const { return near_.get(); }
+  NearTier* near() const { return near_.get(); }  // nullptr if there is no near cache
 
   CacheKey key(const CachePath& at, ObjectKind kind) const {
     return keys_.key(kind, at.backend->identity_hash, at.path);
@@ -42,7 +41,8 @@ class CacheTiers {
     return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
   }
 
-  // Stores an entry in the near cache, if there is one. The caller holds a fill registration or the mutation lock.
+  // Does nothing without a near cache, or if other processes write the backend. The caller holds a fill registration or
+  // the mutation lock.
   void put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.

@@ -31,7 +31,7 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, const MutationStart&
                                   std::span<const NewValue> values, Deadline deadline) {
   Update update{plan, start, commit, deadline};
   RAGFS_PAUSE_POINT("mutation.before_fill_check");
-  // A put or delete is final only if it is issued after all older fills have ended, so check that first.
+  // An older fill could store stale data after our put or delete, so note beforehand whether all of them have ended.
   update.fills_ended = fills_.running().fills.all_ended_through(commit.watermark.fills);
   update.near_copies_ended = fills_.running().near_copies.all_ended_through(commit.watermark.near_copies);
   erase_near(plan);
@@ -88,7 +88,7 @@ bool CacheWriter::was_written_through_alias(const Update& update) const {
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const {
   const CachePath at(update.plan.backend(), value.path);
   EnvelopeInfo info = describe_entry(at, ObjectKind::file, value.meta);
-  info.epoch = epoch ^ at.backend->write_salt;  // the effective epoch of this backend identity; see BackendDomain
+  info.epoch = epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
   info.stamp = update.commit.sequence;
   // An external edit just after our backend call must not stay hidden for longer than `revalidate`.
   info.filled_at_ns = update.start.time_ns;
@@ -139,7 +139,7 @@ void CacheWriter::erase_others(Update& update) {
   for (const AffectedObject& object : affected) {
     if (object.kind == ObjectKind::subtree) continue;
     if (std::ranges::find(update.stored, object.key) != update.stored.end()) {
-      retire(update, object, /*erased=*/true);
+      retire(update, object, /*erased=*/true);  // the put has replaced the old entry
       continue;
     }
     keys.push_back(object.key);

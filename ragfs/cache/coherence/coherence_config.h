@@ -25,7 +25,7 @@ struct CoherenceConfig {
   FailureMode failure_mode = FailureMode::bypass;
   int64_t default_ttl_ms = 0;                   // lifetime of entries; 0 = unlimited
   bool verify_inherited = true;                 // revalidate entries of older epochs instead of discarding them
-  VerifyDram verify_dram = VerifyDram::sample;  // checksums of in-process hits; sample = 1 in 1,024
+  VerifyDram verify_dram = VerifyDram::sample;  // verify checksums of in-memory hits; sample = 1 in 1,024
   int64_t mutation_lock_timeout_ms = 30'000;    // for calls without a deadline
   size_t max_fills = 4096;                      // concurrent fills; further misses are not stored
   size_t max_direct_reads = 256;                // concurrent backend reads outside single-flight

@@ -11,7 +11,7 @@ namespace {
 
 constexpr size_t kMaxSavedRecords = 1 << 16;  // more than fit into a clean marker
 
-// Converts the expiry times of marks between the monotonic clock and the wall clock.
+// Adds `by_ns` to the expiry of unknown-put marks: the table uses monotonic time, and a saved state wall-clock time.
 DomainState shift_marks(DomainState state, int64_t by_ns) {
   for (std::vector<RecordSnapshot>* records : {&state.paths, &state.subtrees}) {
     for (RecordSnapshot& record : *records) {
@@ -58,7 +58,8 @@ CoherenceDomain::~CoherenceDomain() {
   provider().provider().watch_reconnect({});
 }
 
-// A new incarnation of the provider may have lost acknowledged deletes, so it starts a new epoch.
+// A new incarnation of the provider may have lost acknowledged deletes, so it starts a new epoch. Both the provider and
+// its GuardedProvider, which checks the incarnation after each remote call, can report the change.
 void CoherenceDomain::watch_provider(const DomainStart& start) {
   GuardedProvider& guarded = tiers_.provider();
   const auto on_new_incarnation = [this] {

@@ -28,7 +28,6 @@
 
 namespace ragfs {
 
-// The initial state of a domain.
 struct DomainStart {
   EpochSource* epoch_source = nullptr;  // must outlive the domain's last call
   std::optional<uint64_t> epoch;        // absent = random; even = the cache starts bypassed
@@ -70,7 +69,6 @@ class CoherenceDomain {
   // nullptr unless prefetching or warm-up on start is enabled.
   PrefetchExecutor* prefetch_executor() { return prefetch_executor_.get(); }
 
-  // Shortcuts.
   GuardedProvider& provider() { return tiers_.provider(); }
   NearTier* near() const { return tiers_.near(); }
   void new_epoch() { epochs_.renew(); }
@@ -89,7 +87,7 @@ class CoherenceDomain {
   RunningFills running_fills_;
   BackendRegistry backends_;
   EpochState epochs_;
-  alignas(64) MutationGate gate_;  // every mutation writes it, and every hit reads the epoch
+  alignas(64) MutationGate gate_;  // own cache line: mutations write it, and hits read epochs_
   InvalidationWorker worker_;
   FillCoordinator fills_;
   CacheReader reader_;

@@ -12,7 +12,7 @@ namespace ragfs {
 
 // A record of the mutation table that could not be dropped.
 struct RecordSnapshot {
-  uint64_t id = 0;                  // PathTrail ID, seeded with DomainState::seed
+  uint64_t id = 0;                  // hash of the path (PathTrail), seeded with DomainState::seed
   uint64_t value = 0;               // sequence number of the last mutation
   int64_t marked_until_ns = 0;      // expiry of the unknown-put mark; 0 = not marked, INT64_MAX = never
   std::vector<uint64_t> ancestors;  // IDs that the record can fold into, outermost first
@@ -22,7 +22,7 @@ struct RecordSnapshot {
 // A backend identity that was cached during the whole run, so that its entries stay valid.
 struct IdentitySalt {
   uint64_t identity_hash = 0;
-  uint64_t salt = 0;  // see BackendDomain::salt
+  uint64_t salt = 0;  // valid entries of the identity carry the epoch XOR this value
   friend bool operator==(const IdentitySalt&, const IdentitySalt&) = default;
 };
 

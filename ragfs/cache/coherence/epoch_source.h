@@ -22,7 +22,8 @@ class EpochSource {
   virtual uint64_t next_epoch() = 0;
   // Called when the provider responds again after an outage. Does not block.
   virtual void provider_reconnected() {}
-  // Called before the first mutation of a backend, and again after each close. On an error, the mutation is rejected.
+  // Called before the first mutation of a backend, and again after MutationGate::close(). An error rejects the
+  // mutation.
   // Errors: read_only (the message names the process that holds the backend), those of the state directory.
   virtual Result<void> admit(const BackendDomain& backend) = 0;
   // The same for a child of fork(). It must not take a lock that a thread of the parent may have held.

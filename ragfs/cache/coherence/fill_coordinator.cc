@@ -75,8 +75,8 @@ std::optional<FillRegistration> FillCoordinator::register_in(FillRegistry& regis
 
 std::optional<FillCoordinator::Fill> FillCoordinator::begin_fill() {
   if (epochs_.in_child()) return std::nullopt;
-  // The time and the epoch are read before the sequence number. A fill of a new epoch then starts at or above every
-  // record that was dropped with the old epoch.
+  // Read the epoch before the sequence number. Otherwise a mutation and a new epoch, which drops the mutation's record,
+  // could come in between, and this fill would combine the new epoch with a sequence number older than that record.
   const int64_t began_ns = clock_.now_ns();
   const uint64_t epoch = epochs_.current();
   std::optional<FillRegistration> registration = register_in(running_.fills);
@@ -95,17 +95,17 @@ template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
                                                         const MountPath& target, ObjectKind kind,
                                                         InflightTable<T>& flights) {
-  // Observe first: a flight must not be older than any mutation seen here. Both records of the path count, because a
-  // flight also shares errors. Creating a directory implicitly sets only its listing record, yet changes a file read
-  // from not_found to is_a_directory. Creating a file changes a listing from not_found to not_a_directory.
+  // Read the records first: we may join only a flight that began after every mutation that they show.
+  // A flight also shares errors, so the file record and the listing record both count. For example, an implicitly
+  // created directory gets only a listing record, yet changes a file read from not_found to is_a_directory.
   Observation records = observe_since(target.at, ObjectKind::file, 0);
   const Observation as_listing = observe_since(target.at, ObjectKind::listing, 0);
   records.own.include(as_listing.own);
   records.above.include(as_listing.above);
   FlightTicket<T> ticket{.fill = begin_fill()};
   std::optional<Fill>& fill = ticket.fill;
-  if (mount.root_moved()) fill.reset();
-  // With a shared backend, a flight may be older than a mutation by another process.
+  if (mount.root_moved()) fill.reset();  // the mount's root was renamed or removed, so its keys are wrong
+  // If other processes write the backend (is_shared), a flight may be older than one of their mutations.
   const bool may_join = fill && !ctx.bypass_cache && !mount.is_shared() &&
                         !(records.running() && rule_enabled(Rule::kNoJoinWhileRunning));
   if (may_join) {
@@ -127,7 +127,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
       if (!mount.root_moved() && !may_be_older && !depends_on_root) return ticket;
-      ticket.result.reset();
+      ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
   }
   if (Result<DirectRead> direct_read = begin_direct_read(ctx.deadline)) {
@@ -289,8 +289,8 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
     return false;
   }
   counters_.add(CacheCounter::revalidated);
-  // The next read revalidates a shared backend's entry anyway. A listed version may itself be almost `revalidate` old,
-  // so it must not reset the entry's age.
+  // Storing the entry again resets its age. That is useless for a shared backend, where every read revalidates. It is
+  // wrong if the version came from a cached listing, which may itself be almost due for revalidation.
   if (!fill || mount.is_shared() || (listed != 0 && mount.revalidates())) return true;
   store(target.at, ObjectKind::file, *fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
@@ -316,14 +316,14 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::fill_superseded);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
-  info.epoch = fill.epoch ^ at.backend->write_salt;
+  info.epoch = fill.epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
   info.stamp = fill.sequence();
   info.filled_at_ns = fill.began_ns;
   info.expires_at_ns = clock_.expiry_ns(info.filled_at_ns);
   info.scope_generation = records.above.value;
   const std::string header = encode_envelope(info, payload);
   options.ttl_ms = clock_.ttl_ms();
-  options.user_data = outdated ? 0 : records.clock;  // the check above counts as the entry's first validation
+  options.user_data = outdated ? 0 : records.clock;  // last validation (the check above); later hits start from it
   const CacheKey key = tiers_.key(at, kind);
   tiers_.put_near(*at.backend, key, {header, payload}, options);
   if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);

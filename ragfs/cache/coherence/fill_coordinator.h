@@ -7,6 +7,8 @@
 //      is harmless, because validate_entry() rejects the older sequence number.
 //   4. Deregister, which allows the InvalidationWorker to drop newer records.
 //
+// A MountPath has two forms: `path`, relative to the mount, and `at`, relative to the identity's root. An Observation
+// holds the records that cover an entry: `own` for its path and `above` for the enclosing subtrees.
 // Bounds: beyond `max_fills`, results are not stored. At most `max_direct_reads` reads run outside single-flight.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -71,7 +73,7 @@ class FillCoordinator {
   // Errors: timeout, the backend's.
   Result<FileContent> read_file(const Context& ctx, MountState& mount, const MountPath& target);
   Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const MountPath& target);
-  // One of the two, for a caller that does not need the data.
+  // Like read_file() or read_dir(), for a caller that does not need the data.
   Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const MountPath& target, ObjectKind kind);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
@@ -118,7 +120,7 @@ class FillCoordinator {
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountState& mount, const MountPath& target, ObjectKind kind,
                         InflightTable<T>& flights);
-  // Errors: timeout.
+  // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
   Result<FileContent> load_file(const Context& ctx, MountState& mount, const MountPath& target,
                                 FlightTicket<FileContent>& ticket);
@@ -129,7 +131,7 @@ class FillCoordinator {
   void store(const CachePath& at, ObjectKind kind, const Fill& fill, const FileMeta& meta, std::string_view payload,
              PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const Fill& fill, int64_t ttl_ms);
-  // The records of `at`; exact if they may show a change since `sequence`.
+  // Reads the records of `at` lock-free, which has false positives; again with locks if they changed since `sequence`.
   Observation observe_since(const CachePath& at, ObjectKind kind, uint64_t sequence) const;
 
   const CoherenceConfig& config_;

@@ -7,8 +7,8 @@ std::optional<FillRegistry::Fill> FillRegistry::begin() {
   if (stopped_ || count_ >= max_fills_ || running_.size() >= kMaxNumbers) return std::nullopt;
   ++count_;
   running_.push_back(true);
-  // The clock is read under the lock. So either a mutation's watermark includes this fill, or this fill starts at or
-  // above the mutation's sequence number.
+  // clock() is the latest sequence number. It is read under the lock, so either a mutation's watermark includes this
+  // fill, or this fill starts at or above the mutation's sequence number.
   return Fill{first_ + running_.size() - 1, table_.clock()};
 }
 

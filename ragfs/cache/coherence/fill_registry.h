@@ -34,12 +34,10 @@ class FillRegistry {
   std::optional<Fill> begin();
   void end(const Fill& fill);
 
-  // Rejects all further fills.
-  void stop();
+  void stop();  // rejects all further fills
   // Call it after stop(). Returns false if fills are still running at the deadline.
   bool wait_until_idle(Deadline deadline) const;
 
-  // The number of the last fill that began.
   uint64_t last_issued() const;
   // True when every fill with a number at or below `number` has ended.
   bool all_ended_through(uint64_t number) const;

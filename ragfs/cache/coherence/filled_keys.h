@@ -1,4 +1,4 @@
-// FilledKeys: an approximate set of the keys that this process has filled after a read (WriteAdmission::read_before).
+// FilledKeys: an approximate set of the files that reads have filled, for `write_admission: read_before`.
 //
 // It is a fixed two-way table of fingerprints in which a new key replaces the older one. It can forget keys, and about
 // 1 lookup in 16,000 is a false positive. Either error only changes whether a write is cached.

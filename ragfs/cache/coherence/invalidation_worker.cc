@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kExpiryEveryNs = 1'000'000'000;
-constexpr int64_t kMaxAbsenceNs = 1'000'000'000;  // the limit of CachePolicyConfig::negative_ttl_ms
+constexpr int64_t kMaxAbsenceNs = 1'000'000'000;  // the maximum TTL of a negative entry
 constexpr size_t kMaxCheckpoints = 8192;          // one per second; with a longer TTL, records are dropped later
 
 }  // namespace
@@ -147,10 +147,10 @@ void InvalidationWorker::drop_record(const AffectedObject& object, uint64_t sequ
 
 void InvalidationWorker::retire(PendingRecord record) {
   const AffectedObject& object = record.object;
-  // A newer mutation of the object deletes the entry and drops the record itself.
+  // Nothing is left to do if a newer record covers the object: that record invalidates the entry.
   const bool superseded = table_.observe_exactly(object.record.trail, object.kind).newest() > record.sequence;
   if (!superseded) {
-    // Checked before the deletes are issued.
+    // Check before deleting: a fill that ends between the delete and a later check may have stored the entry again.
     const bool fills_ended =
         running_.fills.all_ended_through(record.watermark.fills) || !rule_enabled(Rule::kSecondErase);
     const bool copies_ended =
@@ -257,7 +257,8 @@ Result<uint64_t> InvalidationWorker::sweep() {
     if (!backend) return false;
     const PathTrail trail(backend->seeds, PathView::from_normal(decoded->info.path));
     const Observation records = table_.observe_exactly(trail, decoded->info.kind);
-    // A running mutation may already have a sequence number below `through` and set its record after this check.
+    // Also erase entries of running mutations. One may already have a sequence number up to `through` and set its
+    // record only after this check. That record is dropped below, so the entry must be gone.
     return decoded->info.stamp < records.newest() || (records.running() && rule_enabled(Rule::kSweepSeesRunning));
   };
   Result<uint64_t> erased = tiers_.provider().erase_if(covered);

@@ -48,8 +48,7 @@ class InvalidationWorker {
   InvalidationWorker(const InvalidationWorker&) = delete;
   InvalidationWorker& operator=(const InvalidationWorker&) = delete;
 
-  // Starts the thread. Call it once, before all other methods.
-  void start();
+  void start();  // call it once, before all other methods
 
   // Drops the record `sequence` of `object` once the fills up to `watermark` have ended and the delete is final.
   void add(const AffectedObject& object, uint64_t sequence, const FillWatermark& watermark, DeleteState state);

@@ -25,8 +25,9 @@ Result<void> Mutation::lock(MutationGate& gate, Deadline deadline, int64_t defau
 }
 
 void Mutation::begin() {
-  // Under the lock, a file can be marked as running only by a call that timed out. That call may land after ours and
-  // have its record dropped before our put, so our value must not be stored.
+  // We hold the lock, so a file that is already marked as running belongs to an earlier call that timed out. That call
+  // may overwrite our data, and its record may be dropped before our put arrives. Nothing would then invalidate our
+  // value, so publish() must not store it.
   const auto is_running_file = [&](const AffectedObject& object) {
     return object.kind == ObjectKind::file && recorder_.is_running(object.record.trail, object.kind);
   };
@@ -42,7 +43,7 @@ void Mutation::commit(bool may_land_late) {
   const int64_t bound_ms = plan_.traits().late_apply_bound_ms;
   const bool stays_running = may_land_late && bound_ms > 0 && rule_enabled(Rule::kUnknownBackendKeepsRunning);
   if (stays_running) {
-    // The call outlives our lock on its parent. The parent can then be removed, and the call recreates it.
+    // The call may take effect after we unlock, and recreate ancestors that were removed meanwhile. Mark them too.
     const size_t marked = plan_.objects().size();
     plan_.affect_creatable_ancestors();
     recorder_.begin(plan_.objects().subspan(marked));

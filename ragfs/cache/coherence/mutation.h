@@ -27,7 +27,7 @@ class Mutation {
   Mutation& operator=(const Mutation&) = delete;
   ~Mutation();
 
-  // Passes the gate and takes the plan's locks. `default_timeout_ms` applies if there is no deadline.
+  // Has `gate` admit the mutation and takes the plan's locks. `default_timeout_ms` applies if there is no deadline.
   // Errors: timeout, would_block (too many waiters), unavailable (strict mode), those of the gate.
   Result<void> lock(MutationGate& gate, Deadline deadline, int64_t default_timeout_ms);
   // Until begin(), the caller may add affected objects that can only be determined under the lock.
@@ -35,7 +35,7 @@ class Mutation {
   // Marks the affected objects as running.
   void begin();
   // Invalidates the affected objects. Required even if the backend call failed, because it may have changed something.
-  // `may_land_late`: the backend may still apply the operation, up to its late_apply_bound_ms.
+  // `may_land_late`: the call timed out, and the backend may still apply it within its trait late_apply_bound_ms.
   void commit(bool may_land_late);
   // Stores `values` and deletes the other affected entries. Errors: cache_not_updated, in strict mode.
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);
@@ -51,7 +51,7 @@ class Mutation {
   std::optional<MutationGate::Pass> pass_;
   std::optional<PathLockTable::Held> lock_;
   State state_ = State::idle;
-  bool overlaps_late_call_ = false;
+  bool overlaps_late_call_ = false;  // an earlier call on one of the files timed out and may still take effect
   MutationStart start_;
   MutationCommit commit_;
 };

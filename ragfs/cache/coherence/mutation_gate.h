@@ -37,7 +37,6 @@ class MutationGate {
 
   // Errors: those of EpochSource::admit(), unavailable (repeated concurrent closes).
   Result<Pass> enter(BackendDomain& backend);
-  // Revokes all admissions.
   void close() { generation_.fetch_add(1, std::memory_order_seq_cst); }
   // Waits until no mutation is running, including those admitted after close(). Returns false at the deadline.
   bool wait_until_empty(Deadline deadline);
@@ -48,7 +47,7 @@ class MutationGate {
   void leave();
 
   EpochSource* const source_;
-  std::atomic<uint64_t> generation_;
+  std::atomic<uint64_t> generation_;  // close() increments it; a backend is admitted while its `admitted` equals it
   std::atomic<uint64_t> running_{0};
   std::atomic<bool> in_child_{false};
   std::atomic<bool> awaited_{false};

@@ -22,6 +22,7 @@ void MutationPlan::add_listings_above(PathView path) {
   if (path.is_root()) return;
   const PathView parent = path.parent();
   if (rule_enabled(Rule::kParentListing)) add(parent, ObjectKind::listing);
+  // The grandparent's listing shows the parent's size and times, which change with the parent's entries.
   if (traits_.directory_times && !parent.is_root() && rule_enabled(Rule::kGrandparentListing)) {
     add(parent.parent(), ObjectKind::listing);
   }

@@ -36,8 +36,7 @@ class MutationPlan {
   // Declares that the operation creates missing ancestors of `path`. Locks the parent, so the caller can omit
   // affect_ancestors() if the parent exists once the lock is held.
   void may_create_ancestors(PathView path);
-  // Calls affect_ancestors() for all paths declared that way.
-  void affect_creatable_ancestors();
+  void affect_creatable_ancestors();  // affect_ancestors() for all paths declared that way
 
   BackendDomain& backend() const { return backend_; }
   const FileSystemTraits& traits() const { return traits_; }

@@ -16,7 +16,7 @@ MutationCommit MutationRecorder::commit(std::span<const AffectedObject> objects,
   bool has_subtree = false;
   for (const AffectedObject& object : objects) {
     if (may_land_for_ms != 0) {
-      table_.record(object.record, object.kind, sequence);
+      table_.record(object.record, object.kind, sequence);  // stays running until the worker ends it, see below
     } else {
       table_.end(object.record, object.kind, sequence);
     }

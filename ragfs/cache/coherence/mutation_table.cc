@@ -12,6 +12,7 @@ constexpr unsigned kWordClockBits = 48;
 constexpr uint64_t kWordClockMask = (uint64_t{1} << kWordClockBits) - 1;
 constexpr uint64_t kWordRunning = uint64_t{1} << kWordClockBits;
 
+// The number of trail IDs in the first `prefix_bytes` of `path`: one for the root and one per component.
 size_t count_ids(PathView path, size_t prefix_bytes) {
   const std::string_view prefix = path.text().substr(0, prefix_bytes);
   return prefix.size() <= 1 ? 1 : 1 + static_cast<size_t>(std::count(prefix.begin(), prefix.end(), '/'));

@@ -7,12 +7,13 @@
 // A reader has three ways to check an entry, from the cheapest to the most precise:
 // - last_mutation(): an entry in memory keeps the clock value from just before its last validation. That validation saw
 //   the record or running mark of every mutation up to that value. Each mutation also leaves its sequence number in a
-//   summary word: a path mutation in a word chosen by the key's hash, a subtree mutation in a global word and in the
-//   word of its shard. If these words are not above the entry's value, the entry is still valid.
+//   summary word, an atomic that many paths share. A path mutation uses the word chosen by the key's hash. A subtree
+//   mutation uses a global word and the word of its shard, the enclosing directory at depth 3. If these words are not
+//   above the entry's value, the entry is still valid.
 // - observe(): one lock-free load for the path and one for each ancestor. Unrelated paths share buckets, so the result
 //   may be too strict.
 // - observe_exactly(): reads the records themselves, under their locks.
-// Both of these go from the leaf to the root. Folding sets the parent first, so they cannot miss a folded record.
+// The last two read from the leaf to the root. Folding sets the parent's record first, so they cannot miss a record.
 //
 // Bounds: beyond `max_path_records` or `max_subtree_records`, records are folded (merged) into their parent's subtree
 // record, but never above their scope (key_space.h). If that is not enough, overflowed() becomes true, and the owner
@@ -37,7 +38,7 @@ struct MutationTableLimits {
   size_t max_marked_keys = 65'536;
 };
 
-// The IDs of a path and its ancestors, and the depth of its scope.
+// The IDs (hashes) of a path and its ancestors, and the depth of its scope.
 struct RecordPath {
   PathTrail trail;
   size_t scope_size = 1;  // number of trail IDs up to and including the scope's root
@@ -93,12 +94,12 @@ class MutationTable {
   // Raises the record without removing a running mark.
   void record(const RecordPath& path, ObjectKind kind, uint64_t value);
 
-  // Sets an unknown-put mark, which keeps the record. See RecordTable::mark().
+  // Sets an unknown-put mark, which keeps the record until the monotonic time `until_ns` or the end of `epoch`.
   void mark(const RecordPath& path, ObjectKind kind, int64_t until_ns, uint64_t epoch);
   size_t expire_marks(int64_t now_ns);
   size_t marked() const { return paths_.marked() + subtrees_.marked(); }
 
-  // See RecordTable::drop().
+  // Drops the record if it still has `value` and is neither running nor marked. Returns true if it did.
   bool drop(const PathTrail& trail, ObjectKind kind, uint64_t value);
 
   // Drops all records up to `through` that are neither running nor marked. The entries that they invalidate must be

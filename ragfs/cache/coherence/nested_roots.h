@@ -5,9 +5,9 @@
 // an ancestor, makes these keys wrong permanently, because the mount keeps using the directory that it opened. The
 // mount then stops caching, and each of its mutations invalidates the whole identity.
 //
-// The order of steps makes this safe. A mutation marks the root under its lock, after setting its running marks and
-// before the backend call. Other calls check moved() after registering their fill or taking their lock. Moves by other
-// programs are not detected.
+// A mutation marks the root as moved under its mutation lock, after marking its paths as running and before the backend
+// call. Other calls check moved() after registering their fill or taking their lock. So a call either sees the move, or
+// is older than the mutation, whose records invalidate its entries. Moves by other programs are not detected.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

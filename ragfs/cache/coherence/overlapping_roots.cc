@@ -28,11 +28,11 @@ void OverlappingRoots::mounted(const std::shared_ptr<BackendDomain>& backend) {
     const std::shared_ptr<BackendDomain> other = root.backend.lock();
     if (!other || !overlap(*backend, *other)) continue;
     root.may_be_stale = true;
-    other->saw_all_mutations.store(false);
-    if (root.mounts == 0) continue;
+    other->saw_all_mutations.store(false);  // the next run must not reuse its entries
+    if (root.mounts == 0) continue;         // an unmounted identity cannot change our files
     own->may_be_stale = true;
     backend->saw_all_mutations.store(false);
-    other->overlaps.fetch_add(1);
+    other->overlaps.fetch_add(1);  // an identity gets no hits while this count is above 0
     backend->overlaps.fetch_add(1);
   }
   if (own->may_be_stale) invalidate_(*backend);

@@ -18,7 +18,7 @@ namespace ragfs {
 // The hash seeds of one backend identity.
 struct PathSeeds {
   uint64_t root_id = 0;  // the ID of the root, and the secret seed of the other IDs
-  uint64_t text = 0;     // KeySpace::text_seed(), so that text_hash() also yields the key's hash
+  uint64_t text = 0;     // the seed of text_hash(), from which the cache key's hash is derived
 };
 
 class PathTrail {

@@ -62,8 +62,7 @@ class RecordTable {
   // Returns the bound of this record alone. Takes a mutex.
   RecordBound exact(uint64_t id) const;
 
-  // Adds a running mutation.
-  void begin(const RecordName& name);
+  void begin(const RecordName& name);  // adds a running mutation
   // Raises the record to `value` and removes one running mutation. Readers see both changes together.
   void end(const RecordName& name, uint64_t value);
   // Removes one running mutation without changing the value.
@@ -123,8 +122,7 @@ class RecordTable {
   bool droppable(const Record& record) const;
   // Recomputes the bucket's word from its chain.
   static void publish(Bucket& bucket);
-  // Returns the number of remaining marks.
-  size_t clear_marks_if(const std::function<bool(const Record&)>& should_clear);
+  size_t clear_marks_if(const std::function<bool(const Record&)>& should_clear);  // returns the remaining marks
   // The caller holds the bucket's mutex. Returns the number of removed records.
   size_t remove_if(Bucket& bucket, const std::function<bool(const Record&)>& should_remove);
 

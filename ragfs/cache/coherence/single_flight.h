@@ -68,16 +68,13 @@ class Flight {
     aliased_.store(aliased, std::memory_order_relaxed);
     done_.set();
   }
-  // Returns false at the deadline.
-  bool wait(Deadline deadline) { return done_.wait_until(deadline); }
-  // Valid after wait() has returned true.
-  const Result<T>& result() const { return *result_; }
-  // False while there is no result.
+  bool wait(Deadline deadline) { return done_.wait_until(deadline); }  // false at the deadline
+  const Result<T>& result() const { return *result_; }                 // valid after wait() has returned true
   bool aliased() const { return done_.is_set() && aliased_.load(std::memory_order_relaxed); }
 
   // The key's path is valid only while the flight is in the table.
   const FlightKey& key() const { return key_; }
-  uint64_t start() const { return start_; }
+  uint64_t start() const { return start_; }  // the sequence number from before the leader's read
   uint64_t epoch() const { return epoch_; }
   int64_t began_ns() const { return began_ns_; }
 
@@ -135,9 +132,10 @@ class InflightTable {
 
   explicit InflightTable(InflightLimits limits = {}) : limits_(limits) {}
 
-  // Joins or starts a flight. `bound` is the newest record that the reader saw for the key; no mutation may have been
-  // running. `start` and `epoch` belong to the reader's fill. `now_ns` must always come from the same clock. Flights of
-  // age `max_age_ns` or more are not joined, because they could hide an external edit for too long.
+  // Joins or starts a flight. `bound` is the highest sequence number in the key's records, none of which may be
+  // running. `start` is the sequence number, and `epoch` the epoch, of the reader's fill. `now_ns` must always come
+  // from the same clock. Flights of age `max_age_ns` or more are not joined: they could hide an external edit for too
+  // long.
   Entry enter(const FlightKey& key, uint64_t bound, uint64_t start, uint64_t epoch, int64_t now_ns,
               int64_t max_age_ns = INT64_MAX) {
     Shard& shard = shard_of(key.hash);

@@ -25,7 +25,8 @@ enum class Validity : uint8_t {
 
 constexpr bool is_rejected_by_records(Validity validity) { return validity >= Validity::mutation_running; }
 
-// `entry` is an EnvelopeInfo or a PeekedHeader. The order in which the caller obtains the other arguments matters:
+// `entry` is an envelope's header (EnvelopeInfo or PeekedHeader). `records.own` is the record of its path, and
+// `records.above` combines those of the enclosing subtrees. The caller must obtain the arguments in this order:
 // - `records` before the get. A record is dropped only after the provider confirmed the delete, so a later get cannot
 //   return an entry that a dropped record covered.
 // - `epoch` (XOR the backend's salt) after the get. A failover during the get may have brought deleted entries back.

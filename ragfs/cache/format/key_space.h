@@ -18,7 +18,7 @@
 
 namespace ragfs {
 
-// What an object holds. The values are stored in envelopes: never renumber.
+// What an object holds. Keys begin with file, dir or subtree. The values are stored in envelopes: never renumber.
 enum class ObjectKind : uint8_t { file = 1, listing = 2, subtree = 3 };
 
 // Derives a separate hash for each kind from one hash of the path.
@@ -44,12 +44,10 @@ class KeySpace {
   uint64_t key_hash(ObjectKind kind, uint64_t identity_hash, PathView path) const {
     return hash_of_kind(hash64(path.text(), text_seed(identity_hash)), kind);
   }
-  uint64_t text_seed(uint64_t identity_hash) const { return identity_hash ^ namespace_seed_; }
-  // The key prefixes of an account's files and listings. `subtree:` keys are excluded, because they invalidate older
-  // entries.
+  uint64_t text_seed(uint64_t identity_hash) const { return identity_hash ^ namespace_seed_; }  // of key_hash()
+  // The key prefixes of an account's files and listings. Its `subtree:` keys hold no data and are excluded.
   std::array<std::string, 2> object_prefixes(std::string_view account) const;
-  // True for the keys of this namespace.
-  bool owns(std::string_view key) const;
+  bool owns(std::string_view key) const;  // true for the keys of this namespace
 
  private:
   // A prefix such as "file:ns:", padded so that it can be copied with a constant size.

@@ -31,7 +31,7 @@ Result<void> CacheWarmer::warm(const Context& ctx, PathView path, WarmReport& re
 }
 
 void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report) {
-  std::deque<MountPath> targets;
+  std::deque<MountPath> targets;  // a deque, because `keys` points into it
   std::vector<LookupKey> keys;
   for (const HotKey& key : batch) {
     const PathView path = PathView::from_normal(key.path);
@@ -48,6 +48,7 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   std::atomic<uint64_t> not_found{0};
   executor_.for_each(missing.size(), [&](size_t n) {
     const size_t i = missing[n];
+    // accept() revalidates an entry of an earlier epoch and, if it is unchanged, stores it as a current one.
     if (found[i].old_epoch && reads_.accept(ctx, targets[i], std::move(found[i]))) {
       ++revalidated;
     } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, targets[i], keys[i].kind)) {

@@ -42,8 +42,7 @@ class HotKeys {
     thread_local uint32_t reads = 0;
     return ++reads % kSampleOneIn == 0 ? kSampleOneIn : 0;
   }
-  // `reads`: the weight from sample().
-  void record(PathView path, ObjectKind kind, uint64_t reads);
+  void record(PathView path, ObjectKind kind, uint64_t reads);  // `reads` is the weight from sample()
   // The hottest keys at and below `path`, hottest first.
   std::vector<HotKey> top(PathView path, size_t max_keys) const;
   // The same for the scope that contains `path`.
@@ -63,7 +62,7 @@ class HotKeys {
   };
   using Scopes = std::unordered_map<std::string, Scope>;
 
-  uint64_t add(uint64_t hash, uint64_t reads) RAGFS_REQUIRES(mutex_);
+  uint64_t add(uint64_t hash, uint64_t reads) RAGFS_REQUIRES(mutex_);  // returns the sketch's new estimate
   void decay() RAGFS_REQUIRES(mutex_);
   Scope& scope_of(PathView path) RAGFS_REQUIRES(mutex_);
 

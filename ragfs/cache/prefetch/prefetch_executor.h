@@ -87,7 +87,7 @@ class PrefetchExecutor {
   bool may_sleep() const RAGFS_REQUIRES(mutex_);
   // Does nothing until the current window is complete.
   void measure_read_rate() RAGFS_REQUIRES(mutex_);
-  void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);
+  void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);  // all queued tasks except `warm`
   uint64_t total_reads() const RAGFS_REQUIRES(mutex_);
   Task take() RAGFS_REQUIRES(mutex_);
   // Drops one task of a lower priority. Returns false if there is none.

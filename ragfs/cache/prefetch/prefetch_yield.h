@@ -1,4 +1,4 @@
-// PrefetchYield: tracks, for each prefetch reason, the share of prefetched entries that were used.
+// PrefetchYield: tracks the yield (the share of prefetched entries that were used) of each ReadAhead::Reason.
 //
 // A reason with a low yield is suspended, except for occasional trials that let it recover when the workload changes.
 // The counts are halved whenever they reach kWindow prefetches.

@@ -48,8 +48,8 @@ class ReadAhead {
   void on_listing_hit(PathView path);
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   void on_listing(PathView path, const SharedListing& listing);
-  // Wasted prefetches below `path` are counted when a reader misses them.
-  void on_change(PathView path) {
+  // A prefetch is wasted if its entry changes or is evicted unread. Waste below `path` is counted at the next miss.
+  void on_change(PathView path) {  // called for a mutation of `path`
     count_waste(path, ObjectKind::file);
     if (!path.is_root()) count_waste(path.parent(), ObjectKind::listing);
   }
@@ -64,7 +64,7 @@ class ReadAhead {
   static constexpr std::string_view kOverviewEnd = "/.overview.md";
   static constexpr size_t kCandidatesPerObject = 4;  // lookups per backend read
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope };
-  // Why an entry is prefetched. The share of used prefetches is tracked per reason.
+  // Why an entry is prefetched; `named`: an overview names it. The share of used prefetches is tracked per reason.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
   struct Item {
     Path path;
@@ -97,7 +97,7 @@ class ReadAhead {
   void on_overview(PathView path, const Bytes& payload);
   void detect_sequence(PathView path);
   void continue_sequence(PathView path);
-  void enter_scope(PathView path);
+  void enter_scope(PathView path);  // prefetches the hot keys of the path's scope, once per cooldown
 
   // These run on the executor's threads.
   // For each subdirectory: its abstract if `urgent`, otherwise its overview and listing.

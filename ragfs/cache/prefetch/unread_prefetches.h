@@ -17,7 +17,6 @@ namespace ragfs {
 
 class UnreadPrefetches {
  public:
-  // The caller's data for one entry.
   struct Note {
     static constexpr uint8_t kReasons = 8;
 

@@ -9,7 +9,7 @@ namespace {
 
 constexpr uint32_t kMarkerMagic = 0x4d464752;  // "RGFM"
 constexpr size_t kIdentitySaltBytes = 16;
-constexpr size_t kMinRecordBytes = 26;
+constexpr size_t kMinRecordBytes = 26;  // a record without ancestors: three 8-byte fields and a 2-byte count
 
 // Returns false if the marker becomes too large.
 bool write_records(FieldWriter& body, const std::vector<RecordSnapshot>& records) {

@@ -3,7 +3,7 @@
 // A claim writes a new run ID to the last-writer record and then to the epoch pointer. The cache may be used only after
 // the provider has acknowledged the pointer. Each attempt uses a new run ID, so a delayed write from a failed attempt
 // cannot match an active run.
-// Thread-safety: not thread-safe; callers hold the StepLock.
+// Thread-safety: not thread-safe; callers hold the StepLock, which serializes the steps of recovery.
 #pragma once
 
 #include <cstdint>
@@ -47,8 +47,7 @@ class EpochClaims {
   // Claims `epoch` under a new run ID. Errors: those of the state directory and the provider; unavailable if the
   // provider's incarnation is no longer `incarnation`.
   Result<void> claim(uint64_t epoch, const std::string& incarnation);
-  // Claims the same epoch again.
-  Result<void> renew() { return claim(epoch_, incarnation_); }
+  Result<void> renew() { return claim(epoch_, incarnation_); }  // the same epoch, under a new run ID
   void abandon() { run_id_ = 0; }
   // From now on a pointer with this run ID does not count as another writer.
   void set_predecessor(uint64_t run_id) { predecessor_ = run_id; }

@@ -38,7 +38,7 @@ std::optional<ClaimedEpoch> EpochMonitor::claim_at_start() {
       RAGFS_PAUSE_POINT("recovery.marker_read");
     }
     ClaimedEpoch claimed{.incarnation = claims_.provider_incarnation()};
-    if (claimed.incarnation != *incarnation_at_read) marker.reset();
+    if (claimed.incarnation != *incarnation_at_read) marker.reset();  // a failover rules out a warm start
     claimed.epoch = marker ? marker->state.epoch : random_active_epoch();
     if (!record_claim(claims_.claim(claimed.epoch, claimed.incarnation)) && rule_enabled(Rule::kConfirmedPointer)) {
       continue;
@@ -107,7 +107,7 @@ void EpochMonitor::check(CoherenceDomain& domain) {
 
 // Always uses a new epoch, because writes made while the cache was bypassed did not invalidate any entries.
 void EpochMonitor::activate(CoherenceDomain& domain) {
-  const uint64_t leaves = domain.epochs().leave_count();
+  const uint64_t leaves = domain.epochs().leave_count();  // begin() fails if an epoch is ended after this point
   const Result<std::optional<EpochPointer>> pointer = read_pointer();
   if (!pointer) return;
   if (claims_.classify(*pointer) == PointerState::foreign) return yield_to(**pointer, domain);

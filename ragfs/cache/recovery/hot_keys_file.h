@@ -23,7 +23,6 @@ struct HotKeysOfBackend {
 };
 
 std::string encode_hot_keys(const std::vector<HotKeysOfBackend>& backends);
-// Returns nullopt if `text` is damaged.
 std::optional<std::vector<HotKeysOfBackend>> decode_hot_keys(std::string_view text);
 
 class HotKeysFile {

@@ -149,7 +149,7 @@ Result<GrantedLock> IdentityLocks::try_acquire(const LockedTree& tree, LockKind 
     }
     return {};
   };
-  // Checking first keeps an attempt that must fail from disturbing a third process.
+  // Check before setting bytes too: the bytes of an attempt that must fail could make a third process fail as well.
   Result<void> result = check();
   RAGFS_PAUSE_POINT("identity_lock.opened");
   std::vector<Byte> added;

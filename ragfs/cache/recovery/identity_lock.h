@@ -3,10 +3,11 @@
 // A process that serves cache hits without asking the backend holds an exclusive lock. Every other writer holds a
 // shared lock. Locks on nested trees conflict like locks on the same tree.
 //
-// There are no lock files. A lock is a set of one-byte OFD read locks on existing directories: the data directory, its
-// ancestors, and common directories such as "/". Any user who can read a directory can set and see them, nobody can
-// delete them, they end with the process, and they do not interact with flock(). The byte offset encodes the identity,
-// the lock mode and the process ID. Read locks never conflict in the kernel, so acquire() first sets its own bytes and
+// There are no lock files. A lock is a set of one-byte read locks (fcntl F_OFD_SETLK) on existing directories: the data
+// directory, its ancestors, and common directories such as "/". Any user who can read a directory can set and see them,
+// nobody can delete them, they end with the process, and they do not interact with flock(). The byte offset encodes the
+// identity, the lock mode and the process ID. Read locks never conflict in the kernel, so acquire() first sets its own
+// bytes and then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
 // then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
 //
 // Not for: other hosts, or path locks (locks/path_locks.h).

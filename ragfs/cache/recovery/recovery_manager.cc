@@ -122,6 +122,7 @@ Result<void> RecoveryManager::admit(const BackendDomain& backend) {
     if (!*exists) return {};
   }
   RAGFS_PAUSE_POINT("recovery.before_admission");
+  // The new ID matches no epoch pointer, so no existing clean marker can lead to a warm start.
   return last_writer_.write(random_run_id(), describe_process());
 }
 

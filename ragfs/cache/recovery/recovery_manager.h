@@ -70,8 +70,7 @@ class RecoveryManager final : public EpochSource {
   RecoveryStatus report() const { return monitor_.status(); }
   // For tests: the run ID in the epoch pointer, or 0 if the last claim failed.
   uint64_t run_id();
-  // For tests: runs one iteration of the background thread.
-  void check_now();
+  void check_now();  // for tests: runs one iteration of the background thread
 
  private:
   bool uses_epoch_pointer() const { return config_.persistent_entries && !config_.shared && !off(); }
@@ -89,7 +88,7 @@ class RecoveryManager final : public EpochSource {
   WriterLocks locks_;
   EpochClaims claims_;
 
-  std::atomic<bool> locked_out_{false};
+  std::atomic<bool> locked_out_{false};  // another process held one of the initial backends
   std::atomic<bool> in_child_{false};
   std::atomic<bool> closed_{false};  // for a child of fork(), which cannot lock the monitor's mutex
   std::unique_ptr<ForkGuard> fork_guard_;

@@ -67,7 +67,6 @@ class FieldReader {
     return value;
   }
   bool ok() const { return ok_; }
-  // True if all input was consumed without an error.
   bool done() const { return ok_ && rest_.empty(); }
   size_t remaining() const { return rest_.size(); }
 
