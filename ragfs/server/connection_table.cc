@@ -8,7 +8,7 @@ namespace {
 
 // Bounds the descriptors of evicted connections that their threads have not closed yet.
 constexpr size_t kMaxClosingConnections = 256;
-// Anonymous connections are evicted first, unless they are so few that new clients could not complete a request.
+// An anonymous connection counts 8 times, so these are evicted first unless they are few. Every client starts as one.
 constexpr size_t kAnonymousWeight = 8;
 
 }  // namespace
@@ -94,6 +94,7 @@ ConnectionTable::EntryPtr ConnectionTable::pick_body_to_evict(const Entry& reque
     const size_t owner = entry->owner;
     if (entry.get() == &requester || bytes <= kFreeBodyBytes || since_ns == kBusy || entry->evicted) continue;
     if (over_share && owner != self) continue;
+    // Candidates: slow transfers, those of an owner that holds more, and the requester's own much larger ones.
     const std::pair rank(held[owner], bytes);
     const bool unfair = rank.first > own || (owner == self && bytes > 2 * expected_bytes);
     if ((unfair || since_ns < slow_ns) && rank > victim_rank) {

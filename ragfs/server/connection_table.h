@@ -1,9 +1,9 @@
 // ConnectionTable: shares the connection limit and the memory for message bodies fairly between clients.
 //
 // When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
-// connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is a token, or
-// kAnonymous for connections that have not sent an authorized request yet. A request that is being executed is never
-// interrupted.
+// connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is the number of a
+// bearer token (from 1), 0 for a client without one, or kAnonymous until the connection has sent an authorized request.
+// A request that is being executed is never interrupted.
 // Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a lock.
 #pragma once
 
@@ -57,9 +57,9 @@ class ConnectionTable {
   EntryPtr pick_body_to_evict(const Entry& requester, uint64_t expected_bytes, bool& fits) const RAGFS_REQUIRES(mutex_);
 
   const size_t max_connections_;
-  const uint64_t max_bytes_;
-  const uint64_t max_token_bytes_;
-  const int64_t slow_after_ns_;
+  const uint64_t max_bytes_;        // for all bodies together
+  const uint64_t max_token_bytes_;  // for the bodies of one token
+  const int64_t slow_after_ns_;     // a transfer without progress for this long may be evicted
   std::atomic<uint64_t>& body_bytes_;
   mutable Mutex mutex_;
   CondVar emptied_;

@@ -116,7 +116,7 @@ Caller Dispatcher::authenticate(const HttpRequest& request) const {
   } else if (const Caller* known = tokens_.find(bearer_token(request))) {
     caller = *known;
   }
-  // Equal shares, so that no token can take the handles of another.
+  // Each token gets an equal share of the open file handles, so that it cannot exhaust those of another.
   const size_t shares = std::max<size_t>(tokens_.size(), 1);
   caller.max_handles = std::max<size_t>(static_cast<size_t>(services_.config.max_handles) / shares, 1);
   if (services_.config.read_only) caller.scopes.write = false;
@@ -180,7 +180,7 @@ Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) con
   Call call{request, admission.target, admission.caller, Context(), admission.captures};
   call.context.account = admission.caller.account;
   call.context.root = admission.caller.root;
-  // HEAD discards the body, so a dequeued message would be lost.
+  // Reading a queuefs file can dequeue a message. HEAD discards the body, so that message would be lost.
   call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.config.request_timeout_ms));
   call.context.cancelled = admission.cancelled;

@@ -19,7 +19,7 @@ namespace ragfs::server {
 struct Admission {
   std::optional<HttpResponse> rejection;  // if set, send this response and do not run the handler
   const Route* route = nullptr;
-  std::vector<std::string> captures;
+  std::vector<std::string> captures;  // values of the {...} placeholders in the route's path
   Target target;
   Caller caller;
   const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected

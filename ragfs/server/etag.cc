@@ -69,7 +69,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   // The size must not be older than the tag, or a client could store a part of the file under the tag of the whole.
   info = fs.stat(ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
-  // Two writes within one timestamp tick can have the same version, so a tag is used only after its tick has ended.
+  // Two writes within one timestamp tick can have the same version, so sleep until the tick of this write has ended.
   const int64_t age_ns = Clock::system().wall_ns() - std::max<int64_t>(info->mtime_ns, 0);
   if (age_ns >= 0 && age_ns < kTimestampTickNs) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTickNs - age_ns));
   return TaggedFile{*std::move(info), *std::move(etag), std::nullopt};

@@ -43,7 +43,7 @@ Result<Bytes> FileSource::read(uint64_t size) {
 Result<Bytes> FileSource::next() {
   if (remaining_bytes_ == 0) return Bytes();
   context_.deadline = Deadline::in_ms(timeout_ms_);
-  if (!etag_) {
+  if (!etag_) {  // the first check only records the version
     if (auto checked = check_unchanged(); !checked) return std::unexpected(checked.error());
   }
   const uint64_t wanted = std::min(kPartBytes, remaining_bytes_.value_or(kPartBytes));

@@ -59,7 +59,7 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
   if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
-    // The tag is read after the content. If the file changes in between, the swap fails.
+    // Read the content first and then the tag again. If the file changes in between, the swap fails on the old content.
     auto content = services.fs().read(uncached, path, 0, max_bytes + 1);
     file = content ? read_tagged(services.fs(), uncached, path) : std::unexpected(content.error());
     if (file && !file->content && !file->info.is_dir()) file->content = *std::move(content);
@@ -85,8 +85,8 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   return done;
 }
 
-// Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. If none
-// is possible, the loop ends after the check, and only the lock of the caller protects the write.
+// Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. `break`
+// means that no swap is possible: a plain write follows, protected only by the path lock that write_file() holds.
 Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   FileSystem& fs = services.fs();
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {
@@ -137,7 +137,8 @@ HttpResponse write_file(Services& services, Call& call) {
   if (control && (request->offset || !request->conditions.empty())) {
     return error_reply(unsupported_on_control_file(path).error());
   }
-  // A tag that is read back must describe this write, so other writers are excluded until then.
+  // The ETag of a partial or large write cannot be computed from the request, so it is read back from the file. That,
+  // like a condition, needs the exclusive lock_trees(). Other writes take the shared lock_file().
   const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
   const Path real = real_path(services, call.context, path);
   const auto lock = reads_back || !request->conditions.empty()

@@ -11,8 +11,8 @@
 
 namespace ragfs::server {
 
-// HandleTable must see one name for a file that several paths reach through symlinks. real_path() follows every link.
-// real_entry_path() keeps the last component, as removals and renames do. Missing components stay as they are.
+// These return the name under which to lock a file, which several paths may reach through symlinks. real_path() follows
+// every link. real_entry_path() keeps the last component, as removals and renames do. Missing components are kept.
 Path real_path(Services& services, const Context& ctx, PathView path);
 Path real_entry_path(Services& services, const Context& ctx, PathView path);
 

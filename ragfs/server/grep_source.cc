@@ -8,7 +8,7 @@
 namespace ragfs::server {
 namespace {
 
-constexpr int64_t kLookAheadMs = 1'000;
+constexpr int64_t kLookAheadMs = 1'000;  // time limit of the search for one match beyond node_limit
 
 std::string grep_line(PathView root, const GrepMatch& match) {
   std::string file(root.text());

@@ -5,8 +5,8 @@
 // shared lock on its path, and those mutations lock their subtrees exclusively. Lock waits end at the request's
 // deadline. Changes that bypass this server are not detected.
 //
-// A handle expires if it is not used for the duration of its lease. Only the caller that opened a handle can use it.
-// The number of handles is limited in total and per owner.
+// A handle expires if it is not used for `lease_s` seconds (unrelated to path leases). Only its owner, the token that
+// opened it (Caller::id), can use it. The number of handles is limited in total and per owner.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -46,8 +46,7 @@ class HandleTable {
  public:
   explicit HandleTable(size_t max_handles) : max_handles_(max_handles) {}
 
-  // Releases its locks when destroyed.
-  using Guard = PathLockTable::Held;
+  using Guard = PathLockTable::Held;  // releases its locks when destroyed
   // Takes a shared lock on `path`, which delays lock_trees() of the path and its ancestors. Errors: timeout.
   Result<Guard> lock_file(PathView path, Deadline deadline);
   // Locks two subtrees exclusively, for renames, removals, mounts and conditional writes. Errors: timeout.

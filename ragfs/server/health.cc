@@ -58,7 +58,7 @@ HealthReport HealthMonitor::report() {
   const auto add = [&](std::string summary, std::string detail = "") {
     report.problems.push_back({std::move(summary), std::move(detail)});
   };
-  if (cache.configured && cache.state != "closed") {
+  if (cache.configured && cache.state != "closed") {  // a closed circuit breaker is the healthy state
     add(fmt::format("cache provider {}: calls are failing (circuit breaker {}); reading from the backends",
                     cache.provider, cache.state));
   }

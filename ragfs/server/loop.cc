@@ -44,10 +44,10 @@ void Loop::close_all() {
 void Loop::sweep() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (Connection* connection : connections_) {
-    connection->check(now_ns);
+    connection->check(now_ns);  // closes the connection if it has timed out
     if (closing_ == Closing::idle) connection->close_if_idle_since(now_ns - kGraceMs * 1'000'000);
   }
-  if (!guard_.owns_work()) return;
+  if (!guard_.owns_work()) return;  // stop() was called
   timer_.expires_after(std::chrono::milliseconds(kSweepMs));
   timer_.async_wait([this](const boost::system::error_code& ec) {
     if (!ec) sweep();

@@ -58,11 +58,11 @@ const Json* find_operation(const Route& route) {
 
 Json openapi_document(std::string_view version, bool with_tokens) {
   Json document = openapi_source();
-  document.erase("x-fragments");
+  document.erase("x-fragments");  // holds only YAML anchors, which are already expanded
   document["info"]["version"] = version;
   for (Json& item : document["paths"]) {
     for (Json& operation : item) {
-      operation.erase("x-scan");
+      operation.erase("x-scan");  // internal; see RequestRules::is_scan()
       if (!with_tokens) operation.erase("security");
     }
   }

@@ -1,7 +1,7 @@
 // Removes host paths, server addresses and other tenants' names from replies.
 //
-// Backend messages are free text, so they are withheld by default instead of being searched for secrets. Callers for
-// which Caller::sees_host_details() holds get everything.
+// Backend messages are free text, so they are withheld by default instead of being searched for secrets. Tokens with
+// the admin or metrics scope (Caller::sees_host_details()) get everything.
 // Thread-safety: no shared state.
 #pragma once
 

@@ -38,7 +38,7 @@ class RequestRules {
 
   std::vector<std::string> parameters_;
   std::vector<std::string> headers_;  // in lower case
-  std::vector<std::string> fields_;
+  std::vector<std::string> fields_;   // top-level fields of a JSON body
   bool takes_bytes_ = false;
   bool takes_json_ = false;
   bool scan_ = false;

@@ -38,7 +38,7 @@ struct Services {
   HandleTable handles;
   WorkerPool pool;
   HealthMonitor health;
-  std::atomic<bool> draining{false};
+  std::atomic<bool> draining{false};       // the server is shutting down and rejects new requests
   std::atomic<int> streaming_searches{0};  // streaming greps in progress
 };
 

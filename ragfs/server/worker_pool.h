@@ -21,8 +21,8 @@ namespace ragfs::server {
 
 // Selects the queue and the limits that apply to a job.
 struct JobClass {
-  size_t caller = 0;  // Caller::id; 0 is the server itself, or any client of a server without tokens
-  bool scan = false;  // RequestRules::is_scan()
+  size_t caller = 0;  // the number of a bearer token; 0 = the server itself, or a client without a token
+  bool scan = false;  // the work grows with the size of a tree or file, as for grep
   auto operator<=>(const JobClass&) const = default;
 };
 
@@ -54,7 +54,7 @@ class WorkerPool {
   };
   struct Queue {
     std::deque<QueuedJob> jobs;
-    size_t limited = 0;
+    size_t limited = 0;  // queued jobs that count against the queue limit
     size_t running = 0;
   };
   using Queues = std::map<JobClass, Queue>;
@@ -64,8 +64,7 @@ class WorkerPool {
   bool may_start(JobClass job_class) const RAGFS_REQUIRES(mutex_);
   // The sum of `field` over both queues of a caller.
   size_t caller_total(size_t caller, size_t Queue::* field) const RAGFS_REQUIRES(mutex_);
-  // Returns queues_.end() if no job may start.
-  Queues::iterator next_queue() RAGFS_REQUIRES(mutex_);
+  Queues::iterator next_queue() RAGFS_REQUIRES(mutex_);  // queues_.end() if no job may start
   void run();
 
   const size_t thread_count_;
@@ -75,7 +74,7 @@ class WorkerPool {
   Queues queues_ RAGFS_GUARDED_BY(mutex_);  // those with queued or running jobs
   uint64_t next_sequence_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t queued_ RAGFS_GUARDED_BY(mutex_) = 0;
-  size_t limited_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t limited_ RAGFS_GUARDED_BY(mutex_) = 0;  // the sum of Queue::limited
   size_t running_scans_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t busy_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;

@@ -1,6 +1,6 @@
 // AlignedBuffer: a buffer for direct I/O that can be converted to Bytes without a copy.
 //
-// Its size is a whole number of blocks. Do not use it for small, long-lived values: each would pin a full block.
+// Its size is a whole number of 4 KiB blocks. Do not use it for small, long-lived values: each would pin a full block.
 //
 // Thread-safety: one thread at a time. The Bytes returned by take() are immutable.
 #pragma once

@@ -1,4 +1,5 @@
-// BucketFiles: reads meta files, removes bucket files, and tracks the files that are on disk but not in service.
+// BucketFiles: reads meta files, removes bucket files, and tracks the files that are on disk but not in service. A
+// bucket is a data file plus a meta file that lists its records. Recovery ignores a data file that has no meta file.
 //
 // There are two kinds of such files:
 // - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
@@ -26,7 +27,7 @@ namespace ragfs {
 
 class BucketFiles {
  public:
-  // `store` is the ID in the directory's owner record.
+  // `store` is the directory's random ID, which every meta file repeats.
   BucketFiles(std::string directory, const Hash128& store, StoreLog log, DiskIo& io, DiskCounters& counters)
       : directory_(std::move(directory)), store_(store), log_(std::move(log)), io_(io), counters_(counters) {}
 
@@ -39,8 +40,7 @@ class BucketFiles {
 
   // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name.
   bool quarantine(uint32_t id, std::string_view reason);
-  // Registers an existing `*.bad` file.
-  void add_quarantined(std::string name, uint64_t bytes);
+  void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
   // Tries to delete one quarantined file. Returns false if there is none.
   bool remove_one_quarantined();
   uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }

@@ -42,7 +42,7 @@ struct RecordHeader {
   uint64_t checksum = 0;      // XXH3-64 of the preceding fields, the key and the value
 };
 static_assert(sizeof(RecordHeader) == 40, "on disk: raise kDiskFormatVersion");
-inline constexpr uint8_t kRecordPreferred = 1;
+inline constexpr uint8_t kRecordPreferred = 1;  // the memory tier evicts this object later than others
 
 struct RecordInfo {
   uint64_t generation = 0;
@@ -62,7 +62,6 @@ constexpr uint64_t place_record(uint64_t at, size_t bytes) {
   return bytes <= remaining || remaining == 0 ? start : round_up(start, kBlockBytes);
 }
 
-// Builds the header, including the checksum.
 RecordHeader make_record_header(const RecordInfo& info, std::string_view key, std::string_view value);
 
 struct DecodedRecord {

@@ -23,7 +23,7 @@ namespace ragfs {
 
 std::string bucket_data_name(uint32_t id);
 std::string bucket_meta_name(uint32_t id);
-std::string bucket_temporary_name(uint32_t id);
+std::string bucket_temporary_name(uint32_t id);  // the meta file while it is being written
 
 DiskIndexEntry to_index_entry(const MetaEntry& entry, uint32_t bucket);
 
@@ -55,7 +55,7 @@ class BucketSet {
   size_t count() const;
   // The minimum over all buckets, or UINT64_MAX if there are none.
   uint64_t oldest_generation() const;
-  bool direct() const { return direct_.load(std::memory_order_relaxed); }
+  bool direct() const { return direct_.load(std::memory_order_relaxed); }  // true if data files use O_DIRECT
   // Switches to buffered I/O permanently.
   void disable_direct() { direct_.store(false, std::memory_order_relaxed); }
 

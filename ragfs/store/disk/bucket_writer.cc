@@ -31,7 +31,8 @@ Result<size_t> BucketWriter::write(std::span<const DiskRecord> records,
     counters_.add(DiskCounter::writes_without_space);
     return fail(ErrorCode::full, fmt::format("{}: no space for {} bytes", config_.directory, needed));
   }
-  // The window must be open from before the `is_live` calls until the records are in the index.
+  // While `window` exists, the index remembers deletes of these hashes and rejects their insertion. It must exist from
+  // before the `is_live` calls until the records are in the index, or a delete in between would be lost.
   const PendingTombstones::Window window(index_.pending_tombstones(), std::move(hashes), oldest);
   const uint32_t id = next_id_.fetch_add(1);
   std::vector<MetaEntry> entries;
@@ -132,9 +133,10 @@ size_t BucketWriter::add_to_index(uint32_t id, uint64_t data_bytes, std::span<co
 std::unexpected<Error> BucketWriter::abort_bucket(uint32_t id, int result) {
   counters_.add(DiskCounter::write_failures);
   files_.remove(id);
+  // The reclaimer's thread both frees space and runs the read-back test (probe) that an I/O error makes due.
   if (prober_.record_failed_write(result) || result == -ENOSPC) reclaimer_.wake();
   if (result == -EDQUOT) reclaimer_.on_quota_exceeded();
-  if (result == -ECANCELED) return status_.unavailable();
+  if (result == -ECANCELED) return status_.unavailable();  // the disk is fenced
   Error error = error_from_errno(-result, config_.directory);
   if (result == -ENOSPC || result == -EDQUOT) error.code = ErrorCode::full;
   return std::unexpected(std::move(error));

@@ -35,7 +35,7 @@ class BucketWriter {
         reclaimer_(reclaimer),
         next_id_(first_id) {}
 
-  // See DiskTier::write().
+  // Returns how many records became readable. Records for which `is_live` returns false are left out.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live);
 
  private:

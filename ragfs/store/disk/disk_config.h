@@ -16,7 +16,7 @@ namespace ragfs {
 
 struct DiskTierConfig {
   static constexpr uint64_t kMinBucketBytes = uint64_t{64} << 10;
-  static constexpr const char* kDrainName = "DRAIN";
+  static constexpr const char* kDrainName = "DRAIN";  // a file of this name in the directory drains the disk
   static constexpr uint64_t kMaxBucketBytes = uint64_t{1} << 30;
 
   std::string directory;                          // must exist; used by this tier only
@@ -41,7 +41,8 @@ struct DiskTierConfig {
 struct DiskTierEvents {
   StoreLog log;
   std::function<void()> on_fence;  // called at most once; must not block
-  // Called before records are read from a bucket that is about to be removed. Returns a ChangeTracker ticket.
+  // Called before records are read from a bucket that is about to be removed. Returns a ticket: a sequence number with
+  // which `reinsert` detects keys that were put or erased in the meantime (change_tracker.h).
   std::function<uint64_t()> before_reinsert;
   // Receives each record of that bucket that should be written again, together with the ticket.
   std::function<void(DiskRecord record, uint64_t ticket)> reinsert;

@@ -16,8 +16,8 @@ enum class DiskCounter : uint8_t {
   misses,  // includes the reasons from `expired` to `reads_skipped`
   expired,
   corrupt_records,  // wrong checksum, key length or generation
-  vanished_files,
-  read_errors,  // a system call failed
+  vanished_files,   // the data file was missing
+  read_errors,      // a system call failed
   short_reads,
   read_timeouts,
   reads_shed,     // the read queue was full
@@ -36,10 +36,10 @@ enum class DiskCounter : uint8_t {
   recovered_buckets,
   quarantined_buckets,
   recovery_skipped,  // buckets that recovery could not read and left unchanged
-  stray_buckets,     // see bucket_files.h
-  orphans_removed,
+  stray_buckets,     // buckets that are not in the index but may remain on disk
+  orphans_removed,   // files of interrupted writes
   direct_fallbacks,  // switches from O_DIRECT to buffered I/O
-  probes,
+  probes,            // write and read-back tests of the disk
 };
 inline constexpr size_t kDiskCounterCount = static_cast<size_t>(DiskCounter::probes) + 1;
 

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/disk/fence_rules.h"
+#include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
 
@@ -167,7 +167,7 @@ bool DiskFence::wait_idle(Deadline deadline) {
 void DiskFence::release_handle() {
   if (!fence_rule(FenceRule::kHandleClosed)) return;
   const MutexLock lock(mutex_);
-  // A running check uses the descriptor. In that case the control thread retries later.
+  // A running check uses the descriptor. In that case the next DiskShard::tick() retries.
   if (fenced() && !checking_) handle_.close();
 }
 

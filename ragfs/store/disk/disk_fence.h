@@ -39,7 +39,6 @@ namespace ragfs {
 // call it after the tier is destroyed, so the function must own everything it uses.
 using StoreLog = std::function<void(std::string_view line)>;
 
-// Calls `log` if it is set.
 inline void store_log(const StoreLog& log, std::string_view line) {
   if (log) log(line);
 }
@@ -96,7 +95,7 @@ class DiskFence {
  private:
   struct CheckRequest {
     bool due = false;
-    bool write_kind = false;
+    bool write_kind = false;  // a failed call could modify the file system, so the check needs syncfs
     DiskOp op = DiskOp::open;
     int sys_errno = 0;
     std::string path;
@@ -104,8 +103,7 @@ class DiskFence {
 
   void run();
   void check(const CheckRequest& pending);
-  // The directory descriptor, or -1.
-  int directory_fd() const RAGFS_EXCLUDES(mutex_);
+  int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
   // Returns 0 or an errno.
   int stat_directory();
   // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request.

@@ -8,7 +8,7 @@
 #include <cerrno>
 
 #include "ragfs/store/disk/bucket_format.h"
-#include "ragfs/store/disk/fence_rules.h"
+#include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
 namespace {

@@ -27,15 +27,13 @@ class DiskIo {
   DiskIo(PosixFiles& files, DiskFence& fence, HangWatch& watch, const Clock& clock)
       : files_(files), fence_(fence), watch_(watch), clock_(clock) {}
 
-  // Opens the directory to which all file names are relative.
   int open_directory(const std::string& path);
   // After a fence, closes the directory descriptor. Does nothing while calls are in flight; the caller retries later.
   void close_directory() {
-    // A read-modify-write, so that any call that increments the counter afterwards also sees the fence.
+    // fetch_add(0), unlike a load, synchronizes with later increments. A call that starts later thus sees the fence.
     if (in_flight_.fetch_add(0) == 0) directory_.close();
   }
 
-  // Sets `fd` on success.
   int open(const std::string& name, int flags, OwnedFd& fd);
   ssize_t read(int fd, char* buffer, size_t bytes, uint64_t offset, std::string_view name);
   // Reads from the page cache without blocking, bypassing PosixFiles. Returns -EAGAIN unless all bytes are cached.
@@ -44,7 +42,7 @@ class DiskIo {
   RingPool::Outcome read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
                                    std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
                                    ssize_t& got);
-  bool is_kernel() const { return files_.is_kernel(); }
+  bool is_kernel() const { return files_.is_kernel(); }  // false if the descriptors must not bypass PosixFiles
   // Returns 0 if all of `data` was written. A short write returns -ENOSPC, which is how the next write would fail.
   int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
   // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.

@@ -3,7 +3,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "ragfs/store/disk/fence_rules.h"
+#include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
 

@@ -32,7 +32,7 @@ bool DiskProber::record_bad_read() { return consecutive_bad_reads_.fetch_add(1) 
 
 bool DiskProber::record_failed_write(int result) {
   if (errno_class(-result) != ErrnoClass::check) return false;
-  consecutive_bad_reads_.store(kBadReadsBeforeProbe);
+  consecutive_bad_reads_.store(kBadReadsBeforeProbe);  // makes a probe due
   return true;
 }
 

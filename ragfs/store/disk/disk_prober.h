@@ -3,7 +3,7 @@
 // Some failures are invisible to DiskFence's check. A disk that drops writes, or a stripe with a dead member, reports
 // success for every call, and ext4 still answers fstat() after a shutdown. A probe writes a file, syncs it, reads it
 // back (with O_DIRECT where supported) and compares the bytes. It becomes due after several consecutive bad reads, or
-// after a bucket write failed with an errno of the `check` class. A bad read alone never fences the directory.
+// after a bucket write failed with EIO or similar (ErrnoClass::check). A bad read alone never fences the directory.
 //
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once

@@ -62,13 +62,13 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
   std::shared_ptr<OwnedFd> fd;
   std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
-  // The bucket was evicted before the entry was inserted. It cannot be recovered, so no tombstone will be needed.
+  // The index entry outlived its bucket. A restart cannot recover that bucket, so drop the entry without a tombstone.
   if (bucket == nullptr) {
     index_.drop(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
   if (bucket->gone.load()) {
-    index_.mark_unreadable(hash, entry->bucket);
+    index_.mark_unreadable(hash, entry->bucket);  // hides the entry, but keeps it so that an erase logs a tombstone
     return miss(DiskCounter::misses);
   }
   if (fd != nullptr && !buckets_.direct()) {
@@ -135,7 +135,7 @@ void DiskReader::read_blocking(Request& request) {
 
 std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view key) {
   const DiskIndexEntry& entry = request.entry;
-  if (request.result == -ECANCELED) return miss(DiskCounter::reads_skipped);
+  if (request.result == -ECANCELED) return miss(DiskCounter::reads_skipped);  // the disk is out of service
   if (request.result == -ENOENT) {
     request.bucket->gone.store(true);
     index_.mark_unreadable(entry.hash, entry.bucket);

@@ -33,7 +33,6 @@ class DiskReader {
   DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
              DiskIndex& index, BucketSet& buckets, DiskProber& prober, Reclaimer& reclaimer);
 
-  // Returns nullopt for a miss.
   std::optional<DiskHit> read(std::string_view key, uint64_t hash, Deadline deadline);
   // Collects completed io_uring reads whose callers timed out. Returns how many are still in flight.
   size_t reap() { return rings_ == nullptr ? 0 : rings_->reap(); }

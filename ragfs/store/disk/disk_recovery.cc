@@ -66,13 +66,13 @@ Result<uint32_t> DiskRecovery::scan_directory() {
   return next_id;
 }
 
-// An unclean shutdown may have been caused by a disk failure, so in that case the disk must pass a probe.
+// An unclean shutdown may have been caused by a disk failure, so the disk must then pass a write and read-back test.
 Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
   Result<void> begun = directory.begin_run(io_);
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
   if (!begun || directory.was_clean()) return begun;
   const int probed = prober.probe();
-  if (errno_class(-probed) == ErrnoClass::ignore) return {};
+  if (errno_class(-probed) == ErrnoClass::ignore) return {};  // passed, or an error such as ENOSPC
   return fail(ErrorCode::io,
               fmt::format("{}: the disk failed a write and read-back test after an unclean shutdown ({}); "
                           "repair or replace the disk",

@@ -1,8 +1,9 @@
 // DiskRecovery: rebuilds the index from the files that earlier runs left in the directory.
 //
-// prepare() does the work that must precede the first request: it deletes orphans, records the start of this run and
-// loads the tombstone log. A background thread then indexes the buckets while the tier is already serving. Damaged
-// buckets are quarantined. A bucket that cannot be read is left unchanged, because the error may be transient.
+// prepare() does the work that must precede the first request: it deletes the files of interrupted writes, records the
+// start of this run and loads the tombstone log. A background thread then indexes the buckets while the tier is already
+// serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is left unchanged,
+// because the error may be transient. It becomes a stray: while one exists, every erase logs a tombstone.
 //
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once

@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "ragfs/store/disk/fence_rules.h"
+#include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
 namespace {

@@ -72,7 +72,7 @@ class DiskTier {
   // Fences the directory if an operator has created a DRAIN file in it. Blocks if the disk hangs.
   void drain_if_requested();
   // Suspends the directory while a system call hangs, and resumes it afterwards. Returns true if it is suspended.
-  // The control thread calls this periodically.
+  // SecondTier's control thread calls this periodically.
   bool check_for_hangs();
   // After a fence: frees the index and closes idle descriptors. Call it repeatedly to close the others.
   void release();

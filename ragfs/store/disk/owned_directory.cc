@@ -51,7 +51,8 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   if (const int result = io.open(kLockName, O_RDWR | O_CREAT, opened.lock_); result < 0) {
     return step_failed(result, path, "opening LOCK");
   }
-  // Without a DeferFork, because a disk can hang. release() covers a fork() between the two calls.
+  // A forked child must not keep the lock. fork() is not blocked (DeferFork) during the open(), because a disk can
+  // hang. A child that is forked before this line therefore keeps the descriptor, which release() unlocks explicitly.
   opened.lock_guard_ = close_on_fork(opened.lock_.get());
   if (const int result = io.set_lock(opened.lock_.get(), F_WRLCK); result < 0) {
     if (result != -EAGAIN && result != -EACCES) return step_failed(result, path, "locking LOCK");

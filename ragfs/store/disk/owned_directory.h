@@ -1,7 +1,7 @@
 // OwnedDirectory: holds the exclusive lock on a cache directory and maintains its owner record.
 //
-// The lock keeps other processes out. The owner record shows whether the previous run shut down cleanly. A non-empty
-// directory without an owner record is rejected and left unchanged.
+// The lock keeps other processes out. The owner record (the file OWNER) holds the directory's IDs and shows whether the
+// previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
 // Thread-safety: one thread at a time.
 #pragma once

@@ -50,6 +50,7 @@ bool Reclaimer::has_space(uint64_t bytes) {
 // Rate limited, because otherwise a burst of failing writes would evict everything.
 void Reclaimer::on_quota_exceeded() {
   const int64_t now_ns = config_.clock->monotonic_ns();
+  // quota_until_ns_ - kQuotaDurationNs is the time of the last update.
   if (now_ns < quota_until_ns_.load() - kQuotaDurationNs + kQuotaUpdateIntervalNs) return;
   quota_bytes_.store(used_bytes());
   quota_until_ns_.store(now_ns + kQuotaDurationNs);
@@ -139,7 +140,8 @@ void Reclaimer::compact_log() {
   if (tombstones_.records() > 2 * config_.max_tombstones) evict_oldest();
 }
 
-// The log cannot be compacted while there are strays. If they cannot be deleted, fence before the log fills the disk.
+// A stray bucket is not in the index, but a later run could recover it, so all tombstones must be kept while one
+// exists. If the strays cannot be deleted, fence before the log fills the disk.
 void Reclaimer::remove_strays() {
   const int result = files_.remove_strays();
   if (result < 0 && tombstones_.records() > 4 * config_.max_tombstones) {
@@ -278,6 +280,7 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
+    // The ticket detects puts and erases since the read. for_scan() exempts it from the purge's block on all copies.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

@@ -1,8 +1,9 @@
 // Reclaimer: frees disk space by removing whole buckets, for eviction and for purges.
 //
 // Its background thread evicts the oldest buckets when the capacity, the file system's free space or the bucket count
-// requires it. Records that were read since they were written are passed to DiskTierEvents::reinsert. The same thread
-// requests compactions of the tombstone log and runs due probes. A purge runs on the caller's thread.
+// requires it. Hot records, those that were read since they were written, are passed to DiskTierEvents::reinsert. The
+// same thread requests compactions of the tombstone log and runs due disk tests (DiskProber). A purge physically
+// removes all keys with given prefixes, and runs on the caller's thread.
 //
 // Thread-safety: start() and join() are called once; all other methods may be called from any thread.
 #pragma once
@@ -55,7 +56,7 @@ class Reclaimer {
   // A write failed with EDQUOT. Free space does not reflect quotas, so this lowers the capacity to the current usage
   // for one minute.
   void on_quota_exceeded();
-  // Size of the buckets, the quarantined files and the tombstone log.
+  // Size of the buckets, the quarantined (damaged) files and the tombstone log.
   uint64_t used_bytes() const;
 
   // See DiskTier::purge(). Recovery must have finished.

@@ -58,14 +58,14 @@ class TombstoneLog {
   int rewrite_file(const std::vector<Tombstone>& kept);
 
   DiskIo& io_;
-  const Hash128 store_;
-  OwnedFd fd_;  // used only by thread_ while it runs
+  const Hash128 store_;  // the directory's random ID; a log with another ID counts as damaged
+  OwnedFd fd_;           // used only by thread_ while it runs
   mutable Mutex mutex_;
   CondVar changed_;
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // tombstones accepted so far
-  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // of these, the number written, in order
-  uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;       // tombstones accepted so far
+  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;        // of these, the number written, in order
+  uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
   std::atomic<uint64_t> records_{0};

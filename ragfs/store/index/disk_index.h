@@ -29,7 +29,7 @@ struct DiskIndexEntry {
   uint32_t offset = 0;
   uint32_t size = 0;        // of the whole record, in bytes
   uint8_t hits = 0;         // since the record was written; saturates at 255
-  bool used = false;        // for FlatTable
+  bool used = false;        // the FlatTable slot is occupied
   bool unreadable = false;  // see DiskIndex::mark_unreadable()
 };
 static_assert(sizeof(DiskIndexEntry) == 40, "this is the index overhead per object");

@@ -40,15 +40,15 @@ class OffloadQueue {
   bool has_space(uint64_t bytes) const;
 
   enum class Offer : uint8_t { queued, full, changed, already_present };
-  // Queues the record and assigns its generation, unless its key has changed since `ticket` or is already present.
+  // Queues the record and assigns its generation, unless its key is already present or was put or erased since
+  // `ticket`. The ticket is the value of changes.now() from before the record's value was read.
   Offer offer(DiskRecord record, DiskIndex& index, const ChangeTracker& changes, uint64_t ticket);
   // Returns the record if it is waiting or being written.
   std::optional<DiskRecord> find(std::string_view key, uint64_t hash) const;
   void remove(uint64_t hash);
   // Removes the waiting records whose keys start with one of `prefixes`. Returns their number.
   size_t remove_prefixes(std::span<const std::string> prefixes);
-  // True if the record's task has not ended.
-  bool is_live(const DiskRecord& record) const;
+  bool is_live(const DiskRecord& record) const;  // true if the record's task has not ended
 
   // Returns the oldest records, up to `max_bytes`. Waits until that many bytes are queued, the oldest record has waited
   // `max_delay_ms`, or request_flush() or stop() is called. Returns an empty batch if `until` passes first.
@@ -81,8 +81,7 @@ class OffloadQueue {
   using TaskId = std::pair<uint64_t, uint64_t>;  // hash and generation
   bool batch_ready(uint64_t max_bytes, int64_t max_delay_ms) RAGFS_REQUIRES(mutex_);
   void erase_item(std::unordered_map<uint64_t, Item>::iterator item) RAGFS_REQUIRES(mutex_);
-  // Returns nullptr if the task has ended.
-  Item* find_task(const TaskId& id) RAGFS_REQUIRES(mutex_);
+  Item* find_task(const TaskId& id) RAGFS_REQUIRES(mutex_);  // nullptr if the task has ended
 
   const uint64_t max_bytes_;
   const size_t max_records_;

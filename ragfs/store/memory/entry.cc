@@ -14,7 +14,7 @@ Entry* Entry::initialize(void* cell, SlabHeap* heap, std::string_view key, uint6
   entry->set_frequency(0);
   entry->set_state(0);
   std::memcpy(entry->value() + value_bytes, key.data(), key.size());
-  // This must come last: afterwards, a reader with a stale pointer can pin the cell.
+  // Sets the reference count to 1. This must come last: afterwards, a reader with a stale pointer can pin the cell.
   entry->reinitialize(release);
   return entry;
 }

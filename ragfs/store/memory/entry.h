@@ -1,4 +1,4 @@
-// Entry: one object in the memory tier. A SlabHeap cell holds this header, then the value, then the key.
+// Entry: one object in the memory tier. A cell (one SlabHeap allocation) holds this header, the value and the key.
 //
 // An entry is a BytesOwner, so a hit returns a Bytes that pins it without a copy. The index, each Bytes and each
 // operation in progress hold one reference. Dropping the last reference frees the cell.
@@ -79,7 +79,7 @@ class Entry final : public EntryLinks, public BytesOwner {
   // payload bytes). Prefetching more would displace useful lines.
   static void prefetch(const Entry* entry) noexcept {
     const char* const at = reinterpret_cast<const char*>(entry);
-    __builtin_prefetch(at + 40, 1);
+    __builtin_prefetch(at + 40, 1);  // the reference count, for writing; then the next three cache lines
     for (size_t offset = 104; offset <= 104 + 2 * 64; offset += 64) __builtin_prefetch(at + offset, 0);
   }
 

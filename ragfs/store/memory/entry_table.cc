@@ -61,8 +61,6 @@ EntryTable::EntryTable(EntryTable&& other) noexcept
       range_(std::move(other.range_)),
       overflow_range_(std::move(other.overflow_range_)) {}
 
-// --- lookup ---
-
 Entry* EntryTable::find(std::string_view key, uint64_t hash) const noexcept {
   for (const Bucket* bucket = &bucket_for(hash); bucket != nullptr; bucket = next_of(*bucket)) {
     for (uint32_t found = slots_with(*bucket, tag_of(hash)); found != 0; found &= found - 1) {
@@ -94,8 +92,6 @@ void EntryTable::collect(size_t bucket_index, std::vector<Entry*>& out) const {
     }
   }
 }
-
-// --- insertion and removal ---
 
 uint32_t EntryTable::take_overflow_bucket() {
   if (!free_overflow_.empty()) {
@@ -169,8 +165,6 @@ void EntryTable::shorten(Bucket& first) noexcept {
   last.store(rest.exchange(0, std::memory_order_acq_rel), std::memory_order_release);
   free_overflow_.push_back(static_cast<uint32_t>(link >> 1));
 }
-
-// --- growth ---
 
 void EntryTable::grow() {
   const size_t n = bucket_count();

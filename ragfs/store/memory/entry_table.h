@@ -83,6 +83,7 @@ class EntryTable {
  private:
   static constexpr size_t kSlots = 8;
   static constexpr size_t kEntriesPerBucket = 5;  // the average load that triggers a split
+  // A slot is 0 (free), a link (overflow bucket index << 1 | 1), or an entry (kEntryBit, 15 hash bits, 48-bit address).
   static constexpr uint64_t kLinkBit = 1;
   static constexpr uint64_t kEntryBit = uint64_t{1} << 63;  // set in every slot that holds an entry
   // A chain that is modified concurrently could form a cycle. Two buckets are enough for nearly all keys.
@@ -108,7 +109,6 @@ class EntryTable {
   Bucket& bucket_for(uint64_t hash) const noexcept;
   // Returns a bit mask of the slots with this tag. Branch-free, because the matching slot is unpredictable.
   static uint32_t slots_with(const Bucket& bucket, uint64_t tag) noexcept;
-  // Returns the next bucket in the chain, or nullptr.
   Bucket* next_of(const Bucket& bucket) const noexcept {
     const uint64_t last = bucket.slots[kSlots - 1].load(std::memory_order_acquire);
     return is_link(last) ? &link_of(last) : nullptr;
@@ -117,7 +117,7 @@ class EntryTable {
   // Returns the slot that holds exactly `word`, or nullptr.
   std::atomic<uint64_t>* find_slot(uint64_t hash, uint64_t word) const noexcept;
   bool insert_into(Bucket& bucket, uint64_t word);
-  uint32_t take_overflow_bucket();
+  uint32_t take_overflow_bucket();  // returns its index, or UINT32_MAX if none is left
   // Frees the first overflow bucket after `bucket` if it is empty.
   void shorten(Bucket& bucket) noexcept;
   void clear_chain(Bucket& first) noexcept;

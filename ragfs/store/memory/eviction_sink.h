@@ -14,14 +14,15 @@ struct EvictedObject {
   uint64_t hash = 0;
   std::string_view value;
   int64_t expires_at_ns = 0;  // monotonic time on the tier's clock; 0 = never
-  bool preferred = false;
-  bool touched = false;  // was hit while in memory, or was inserted again soon after an eviction
+  bool preferred = false;     // was put with the request to evict it later than others
+  bool touched = false;       // was hit while in memory, or was inserted again soon after an eviction
 };
 
 class EvictionSink {
  public:
   virtual ~EvictionSink() = default;
-  // Called before victims are selected. The result is passed to evicted() as `ticket`.
+  // Called before victims are selected. The result is passed to evicted() as `ticket`, so that the sink can detect a
+  // put or erase of the key in between.
   virtual uint64_t before_eviction() noexcept = 0;
   virtual void evicted(const EvictedObject& object, uint64_t ticket) = 0;
 };

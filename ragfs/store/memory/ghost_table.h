@@ -1,8 +1,8 @@
 // GhostTable: the ghost queue of the S3-FIFO eviction policy (s3_fifo.h). Stores a 4-byte fingerprint of each recently
 // evicted object.
 //
-// The table is 16-way set associative, with FIFO replacement in each set. A false positive (about 1 in 10^8) only
-// places an object in the main queue instead of the small one.
+// The table is 16-way set associative, with FIFO replacement in each set. A false positive (about 1 in 2^31 per stored
+// fingerprint) only places an object in the main queue instead of the small one.
 //
 // Thread-safety: none; protected by the shard's lock.
 #pragma once

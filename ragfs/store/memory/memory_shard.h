@@ -30,7 +30,6 @@ class alignas(64) MemoryShard {
     int64_t index_bytes = 0;  // growth of the index and ghost table since the last report
   };
 
-  // Returns nullptr if the key is absent.
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
     if (Entry* entry = table_.find_unlocked(key, hash)) return entry;
     return find_locked(key, hash);
@@ -44,7 +43,7 @@ class alignas(64) MemoryShard {
     const SpinLockGuard guard(lock_);
     return !table_.holds_tag(hash);
   }
-  // See EntryTable::may_hold().
+  // A lock-free hint that can be wrong in either direction.
   bool may_hold(uint64_t hash) const noexcept { return table_.may_hold(hash); }
   // Inserts or replaces. On success, the index takes over the caller's reference.
   Linked link(Entry* entry) RAGFS_EXCLUDES(lock_);
@@ -55,12 +54,12 @@ class alignas(64) MemoryShard {
   // Replaces `from` with its copy `to`. On success, the index takes over the caller's reference on `to`, and the caller
   // receives the index's reference on `from`. Returns false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
-  // Removes victims until they total `want_bytes` or fill `out`, and returns their number. See S3Fifo::evict().
+  // Removes victims until they total `want_bytes` or fill `out`, and returns their number. With `force`, a scan that
+  // finds no victim takes the least used unpinned entry.
   size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
       RAGFS_EXCLUDES(lock_);
   // Pins a batch of entries starting at `bucket`, and advances `bucket`. Returns false at the end of the table.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
-  // See EntryTable::prefetch().
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
   // --- for callers that combine several steps under the lock ---

@@ -75,7 +75,7 @@ Result<std::unique_ptr<MemoryTier>> MemoryTier::create(const MemoryTierConfig& c
     index_bytes += table->memory_bytes();
     tier->shards_.push_back(std::make_unique<MemoryShard>(std::move(*table)));
   }
-  tier->heap_->charge_external(static_cast<int64_t>(index_bytes));
+  tier->heap_->charge_external(static_cast<int64_t>(index_bytes));  // counts the tables against the capacity
   tier->index_bytes_ = static_cast<int64_t>(index_bytes);
   return tier;
 }
@@ -185,8 +185,8 @@ Result<void> MemoryTier::reject(const Item& item, ErrorCode code) {
 
 void* MemoryTier::allocate(size_t bytes, std::string_view key) {
   void* cell = heap_->allocate(bytes);
-  // Enough to empty slabs of another class even if the victims are spread out. Beyond this, pinned entries are the
-  // cause.
+  // Freed cells of another size help only once their whole slab is empty. This limit allows for that even if the
+  // victims are spread over many slabs. If it is reached, entries that readers pin are keeping the slabs in use.
   const uint64_t max_evicted = 4 * bytes + config_.capacity_bytes / 4;
   for (uint64_t evicted = 0; cell == nullptr && evicted <= max_evicted;) {
     const bool fragmented = heap_->fragmented_bytes() > config_.capacity_bytes / kFragmentedShare;
@@ -258,7 +258,7 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
   shares_.add(key, static_cast<int64_t>(bytes));
   if (linked.replaced != nullptr) {
     shares_.add(key, -static_cast<int64_t>(linked.replaced->bytes()));
-    heap_->detach(linked.replaced);
+    heap_->detach(linked.replaced);  // drops the index's reference
     counters_.add(kUpdates);
   } else {
     objects_.fetch_add(1, std::memory_order_relaxed);
@@ -349,8 +349,8 @@ Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THRE
   return result;
 }
 
-// A drain may have relocated the object since it was collected, even though it is pinned. If the unlink fails, check
-// the key's current entry.
+// drain_one_slab() may have replaced `entry` with a copy since it was collected, even though it is pinned. If the
+// unlink fails, check the key's current entry.
 bool MemoryTier::erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate) {
   bool erased = false;
   while (entry != nullptr && !erased && predicate(entry->key(), entry->value_view())) {

@@ -75,7 +75,7 @@ class MemoryTier {
   struct PutOptions {
     int64_t expires_at_ns = 0;  // monotonic time, 1 ms resolution; not extended by hits; 0 = never
     bool preferred = false;     // evicted later than other objects
-    bool prefetched = false;    // on probation until it is requested (s3_fifo.h)
+    bool prefetched = false;    // evicted early unless it is requested (probation; see s3_fifo.h)
     uint64_t user_data = 0;     // initial value of the object's Bytes::user_data()
   };
   // The views need to be valid only during the call. The value is `head` followed by `tail`.
@@ -165,8 +165,8 @@ class MemoryTier {
   // Returns an initialized entry with one reference, or nullptr if no memory could be freed.
   Entry* make_entry(const Item& item);
   void* allocate(size_t bytes, std::string_view key);
-  // Updates the accounting after a link and releases the replaced entry. After a successful link it must not access
-  // `entry`, which another thread may already have evicted.
+  // Updates the accounting after a link (an insertion into a shard) and releases the replaced entry. After a successful
+  // link it must not access `entry`, which another thread may already have evicted.
   Result<void> finish_link(const MemoryShard::Linked& linked, Entry* entry, std::string_view key, size_t bytes);
   // Erases the entry's key if `predicate` matches it. Consumes the caller's reference.
   bool erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate);
@@ -180,7 +180,7 @@ class MemoryTier {
   // Evicts up to about `want_bytes` to make space for `key`. Returns the bytes freed, or 0 if nothing can be evicted.
   size_t evict_some(uint64_t want_bytes, std::string_view key);
   void enforce_object_limit(std::string_view key);
-  // Moves the entries out of a sparsely used slab. Returns true if the slab is then empty.
+  // Defragments: moves the entries out of a sparsely used slab (a block of equal cells). Returns true if it is empty.
   bool drain_one_slab();
   void relocate_entry(Entry* entry);
   Result<void> link_all(std::span<Entry* const> entries);

@@ -90,7 +90,7 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
     const uint8_t frequency = entry->frequency();
     if (is_expired(entry, now_ms) || (frequency == 0 && !is_pinned(entry))) return entry;
     entry->set_state(entry->state() & ~Entry::kProbation);
-    entry->set_frequency(frequency == 0 ? 0 : frequency - 1);
+    entry->set_frequency(frequency == 0 ? 0 : frequency - 1);  // the first request counts as the insertion
     insert(entry);
   }
   return nullptr;
@@ -118,7 +118,7 @@ Entry* S3Fifo::evict(uint64_t now_ms, bool force, const EvictionScope& scope) {
     }
   }
   if (!force || least_used == nullptr) return nullptr;
-  main_.remove(least_used);
+  main_.remove(least_used);  // every entry that survived the scan is in the main queue
   return least_used;
 }
 

@@ -1,7 +1,7 @@
 // SlabHeap: the slab allocator for the memory tier's entries, with a hard limit on resident memory.
 //
-// Cells range from 72 bytes to 1 GiB. The budget includes free cells and fragmentation. The heap does not evict:
-// allocate() returns nullptr and MemoryTier frees memory.
+// A cell is one allocation, from 72 bytes to 1 GiB. A slab is a block of cells of one size class. The budget includes
+// free cells and fragmentation. The heap does not evict: allocate() returns nullptr and MemoryTier frees memory.
 //
 // Small cells are carved from slabs; each large cell has its own address span. The pages of an empty slab are released
 // (MADV_DONTNEED) when another size class needs memory, or when many slabs are empty. Its addresses stay with its

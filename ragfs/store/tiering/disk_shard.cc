@@ -7,7 +7,7 @@
 #include <thread>
 #include <utility>
 
-#include "ragfs/store/disk/fence_rules.h"
+#include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
 namespace {

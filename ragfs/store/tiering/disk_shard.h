@@ -84,15 +84,15 @@ class DiskShard {
   std::optional<DiskHit> get(std::string_view key, uint64_t hash, Deadline deadline);
   // A cheap check before copying a value. Returns true, and counts the reason, if offer() would be pointless.
   bool should_skip(uint64_t hash, uint64_t bytes);
-  // Queues a record and assigns its generation. See ChangeTracker for the ticket.
+  // Queues a record and assigns its generation, unless its key has changed since `ticket` (ChangeTracker::now()).
   OffloadQueue::Offer offer(DiskRecord record, uint64_t ticket);
   // Deletes the hash from the queue and the disk. Call it between ChangeTracker::begin() and end().
   void invalidate(uint64_t hash, Deadline deadline);
 
-  // See SecondTier::purge().
+  // Physically removes the keys that start with one of `prefixes`. Returns the number of live records removed.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
-  // Called periodically by the control thread. Detects hangs, expires tasks, and releases resources after a fence.
+  // Called by SecondTier's control thread. Detects hangs, expires queued objects, and releases resources after a fence.
   void tick();
   // Flushes the queue, closes the disk and stops the writer. After a timeout, the writer finishes in the background.
   void close(Deadline deadline);

@@ -13,8 +13,8 @@ namespace {
 constexpr int64_t kMaxTickMs = 250;
 constexpr int64_t kRecoveryWaitMs = 1'000;  // at startup
 constexpr uint64_t kSmallBytes = 1024;      // values up to this size are flushed first at shutdown
-constexpr uint64_t kTypicalBytes = 4096;
-constexpr int64_t kQueueRetryMs = 20;  // at shutdown, while a queue is full
+constexpr uint64_t kTypicalBytes = 4096;    // assumed object size, for sizing the TouchFilter
+constexpr int64_t kQueueRetryMs = 20;       // at shutdown, while a queue is full
 
 uint64_t estimate_objects(const std::vector<DiskTierConfig>& disks) {
   uint64_t bytes = 0;
@@ -130,7 +130,7 @@ void SecondTier::offload(const EvictedObject& object, uint64_t ticket) {
 
 void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
   if (closed_.load(std::memory_order_relaxed)) return;
-  const bool seen_before = touched_.touch(object.hash);
+  const bool seen_before = touched_.touch(object.hash);  // true if the key was evicted before
   if (!config_.admit_all && !object.touched && !seen_before && !object.preferred) {
     not_admitted_.fetch_add(1, std::memory_order_relaxed);
     return;
