@@ -15,7 +15,8 @@
 namespace ragfs {
 namespace {
 
-// All listings of a tree, pinned in this process's memory and still packed. Never blocks.
+// All listings of a tree, pinned in this process's memory and still in their stored encoding. Never blocks. pin()
+// collects them before emit() starts, so that a miss leaves no partial output.
 class PinnedTree {
  public:
   PinnedTree(MountState& mount, ReadPath& reads, const TreeOptions& options)
@@ -108,7 +109,8 @@ class PinnedTree {
 
 }  // namespace
 
-// Supplies the listings of one walk. For a remote backend it fetches sibling directories together.
+// Supplies the listings of one walk. For a remote backend (the trait recursive_listing: one slow request can list many
+// directories) it fetches sibling directories together. The walk announces them through DirectorySource::upcoming.
 class TreeWalker::ListingSource {
  public:
   // `keeps_listings`: the walk visits each directory twice.
@@ -153,7 +155,8 @@ class TreeWalker::ListingSource {
     return std::move(fetched_.extract(found).mapped());
   }
 
-  // The uncached directories cost at most twice as many backend requests as listing them one by one.
+  // Takes the cached listings first, then lists the others recursively. That is limited to one request per missing
+  // directory, so even if it fails, the total is at most twice the cost of listing them one by one.
   void fetch(const Group& group) {
     std::vector<PathView> wanted;
     for (const Path& dir : group.dirs) {
@@ -250,7 +253,8 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   return walk_grep(ctx, path, options, style, source, sink);
 }
 
-// For a local directory our walk costs as much as the backend's, and it saves reading the files that are in memory.
+// Only a local directory (the trait ripgrep_semantics) is walked here. That costs as much as the walk of the backend,
+// and it saves reading the files that are in memory.
 Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
                                               const GrepSink& sink) {
   FileSystem& backend = mount_.backend();

@@ -15,7 +15,7 @@ namespace ragfs {
 
 class TreeWalker {
  public:
-  // `has_memory_tier`: see CacheTiers.
+  // `has_memory_tier`: entries can be found in this process's memory, without blocking.
   TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
              const CachedMountConfig& config, bool has_memory_tier);
 
@@ -39,8 +39,8 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
-  const bool cached_walks_;
-  const bool cached_grep_;
+  const bool cached_walks_;  // tree and glob use cached listings; otherwise the backend runs them
+  const bool cached_grep_;   // grep reads files through the cache and fills it
   const bool has_memory_tier_;
 };
 

@@ -31,7 +31,8 @@ class Verifier {
 
   // False if this hit of a file was sampled and differs from the backend.
   bool accepts_hit(const Context& ctx, PathView path) { return sample_one_in_ == 0 || sample_hit(ctx, path); }
-  // For non-blocking reads. If it returns true, the caller reports a miss and the next blocking hit is sampled.
+  // For non-blocking reads, which cannot ask the backend. True if a sample is due: the caller then reports a miss, and
+  // the next accepts_hit() takes the sample.
   bool defers_hit() { return sample_one_in_ != 0 && defer_sample(); }
 
  private:

@@ -78,6 +78,7 @@ class WritePath::Write {
   template <typename Call, typename R = std::invoke_result_t<const Call&>>
   R run(std::span<const Change> changes, const Call& call_backend) {
     if (!mutation_) {
+      // A child of fork() only needs the mutation to be admitted.
       const Result<MutationGate::Pass> pass = writes_.gate_.enter(*writes_.mount_.identity());
       return pass ? call_backend() : fail_all<R>(changes.size(), pass.error());
     }
@@ -126,7 +127,8 @@ class WritePath::Write {
     locked_ = mutation_->lock(writes_.gate_, ctx_.deadline, writes_.lock_timeout_ms_);
   }
 
-  // After the mount's root has moved, its paths no longer identify the affected entries.
+  // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once the
+  // directory is renamed or removed (root_moved()), the keys no longer identify the affected entries.
   void lock_whole_backend() {
     whole_backend_ = true;
     lock(writes_.plan_subtree(PathView()));
@@ -223,6 +225,7 @@ FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView p
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   return Write(*this, ctx, plan_path(target)).run(target, [&] {
+    // A nested mount whose root is `path` must stop caching before the backend changes; see lock_whole_backend().
     const NestedRoots::Marked moved_roots = mount_.identity()->nested.mark_moved(real_identity_path(ctx, path));
     FlaggedResult<void> result = backend_.remove(ctx, path);
     if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
@@ -406,6 +409,7 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   const MountPath& target = *change.target;
   const std::string_view data = *change.content;
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
+  // With `write_admission: read_before`, `filled` approximates the set of keys that this process has read.
   const FilledKeys* const filled = mount_.filled_keys();
   const bool admitted =
       filled == nullptr || policy.preferred ||

@@ -60,7 +60,8 @@ class WritePath {
   class Write;
 
   MutationPlan new_plan() const { return MutationPlan(keys_, *mount_.identity(), backend_.traits()); }
-  // Each locks and affects one path.
+  // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates. These plan a
+  // file, a file or directory, and a subtree. MountPath::path is relative to the mount, at.path to the identity's root.
   MutationPlan plan_file(const MountPath& target) const;
   MutationPlan plan_path(const MountPath& target) const;
   MutationPlan plan_subtree(PathView identity_path) const;
@@ -68,7 +69,7 @@ class WritePath {
   // Under the lock: affects all ancestors of a target unless its parent is known to exist.
   void plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const;
   void plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets, MutationPlan& plan) const;
-  bool may_vanish(PathView directory) const;
+  bool may_vanish(PathView directory) const;  // a mutation of its listing counts as running
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;

@@ -325,7 +325,7 @@ class CommandLine {
     // Hidden commands, used by the completion scripts and to generate the documentation.
     auto* paths = add_command(app_, "complete-paths", "", "", [this] { return run_complete_paths(session_, prefix_); });
     paths->add_option("PREFIX", prefix_);
-    paths->group("");
+    paths->group("");  // CLI11 omits an empty group from the help
     auto* page = add_command(app_, "page", "", "", [this] { return run_page(session_, format_); });
     page->add_option("FORMAT", format_)->required()->check(CLI::IsMember({"markdown", "man"}));
     page->group("");
@@ -360,13 +360,11 @@ class CommandLine {
   std::string format_;
 };
 
-// Returns the message for an unknown command or option. `suggestion` may be empty.
 std::string describe_unknown(std::string_view kind, const std::string& word, const std::string& suggestion) {
   return fmt::format("unknown {} \"{}\"{}", kind, word,
                      suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
 }
 
-// Returns the subcommand whose name is most similar to `word`, or "" if none is similar.
 std::string nearest_command(const CLI::App& app, const std::string& word) {
   std::vector<std::string> names;
   for (const CLI::App* sub : app.get_subcommands([](const CLI::App* a) { return !a->get_group().empty(); })) {
@@ -375,7 +373,6 @@ std::string nearest_command(const CLI::App& app, const std::string& word) {
   return nearest_word(word, names);
 }
 
-// Returns the command option or global option that is most similar to `word`, or "" if none is similar.
 std::string nearest_option(const CLI::App& command, const CLI::App& program, const std::string& word) {
   std::vector<std::string> names;
   for (const CLI::App* app : {&command, &program}) {
@@ -386,7 +383,6 @@ std::string nearest_option(const CLI::App& command, const CLI::App& program, con
   return nearest_word(word.substr(0, word.find('=')), names);
 }
 
-// Returns an error message for the first unparsed option, or else for the first unparsed argument; "" if there is none.
 std::string describe_unexpected_argument(const CLI::App& command, const CLI::App& program,
                                          const std::vector<std::string>& remaining) {
   const auto option = std::ranges::find_if(remaining, [](const std::string& w) { return w.size() > 1 && w[0] == '-'; });
@@ -432,6 +428,7 @@ std::string ignored_global_option(const CLI::App& app) {
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
+// Appends the program (`name` is "") and every visible command that has no subcommands. An empty group hides an item.
 void describe(const CLI::App& app, const std::string& name, std::vector<CommandDescription>& out) {
   CommandDescription description;
   description.name = name;

@@ -76,7 +76,6 @@ bool truncate_to_limit(Session& session, std::string_view command, std::string_v
 // Reports a file system error, and prefixes its message with `path` unless it already contains the path.
 ExitCode report_path_error(Session& session, std::string_view command, PathView path, Error error);
 
-// Adds the fields name, kind, size, mode, mtime and mtime_ns to `object`.
 void add_file_info(Json& object, const FileInfo& info);
 
 }  // namespace ragfs::cli

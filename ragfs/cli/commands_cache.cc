@@ -24,7 +24,7 @@ enum class Effect : uint8_t {
   none,      // the command changes nothing
 };
 
-// Rejects a command that would report success without affecting the cache that the operator has in mind.
+// Rejects a command whose effect would be lost: each process has its own cache, and outside `ragfs shell` it exits now.
 Result<void> check_effect(Session& session, Instance& instance, Effect effect) {
   const CacheReport report = instance.cache_report();
   if (!report.configured) return {};  // the command itself reports this

@@ -134,7 +134,6 @@ class TreeCopy {
   std::vector<PendingFile> pending_;
 };
 
-// Parses both paths, resolves the destination, and returns `body(fs, context, from, to)`.
 template <typename Body>
 ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
                         const std::string& raw_to, const Body& body) {

@@ -69,7 +69,6 @@ Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, P
   return fs.write(context, path, data, 0, WriteFlag::create);
 }
 
-// Calls with_path() for each path, also after a failure. Returns the first failure.
 template <typename Body>
 ExitCode with_each_path(Session& session, std::string_view command, const std::vector<std::string>& raw_paths,
                         const Body& body) {
@@ -78,7 +77,6 @@ ExitCode with_each_path(Session& session, std::string_view command, const std::v
   return code;
 }
 
-// Confirms a successful command with --json. Prints nothing otherwise.
 void print_confirmation(Console& console, std::string_view verb, PathView path) {
   if (console.json()) console.print_json(json_with_name(std::string(verb), path.text()));
 }

@@ -74,6 +74,7 @@ std::string bash_script() {
     subcommands += fmt::format("      {}) mapfile -t COMPREPLY < <(compgen -W \"{}\" -- \"$word\"); return ;;\n", group,
                                subcommands_of(words, group));
   }
+  // {0} commands, {1} global options, {2} branches for subcommands, {3} groups, {4} branches for flags.
   return fmt::format(R"(# bash completion for ragfs: source <(ragfs completion bash)
 _ragfs() {{
   local word="${{COMP_WORDS[COMP_CWORD]}}" before="${{COMP_WORDS[COMP_CWORD-1]}}"

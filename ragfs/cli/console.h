@@ -40,7 +40,6 @@ class Console {
     out(text);
     out("\n");
   }
-  // Writes `json` as one line.
   void print_json(Json json);
   // Writes `json` as one line, with `elements` in its empty array `key`.
   void print_json(Json json, std::string_view key, JsonArrayBuffer elements);

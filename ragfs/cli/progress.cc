@@ -20,7 +20,7 @@ Progress::Progress(Console& console, std::string label, uint64_t total)
       next_draw_ns_(start_ns_ + kFirstDrawNs) {}
 
 Progress::~Progress() {
-  if (drawn_) console_.err("\r\x1b[K");
+  if (drawn_) console_.err("\r\x1b[K");  // returns to column 1 and erases the line
 }
 
 void Progress::advance(uint64_t items, uint64_t bytes) {

@@ -17,7 +17,6 @@ class Progress {
  public:
   // `total` is the expected number of items, or 0 if unknown. `console` must outlive this object.
   Progress(Console& console, std::string label, uint64_t total);
-  // Erases the line.
   ~Progress();
   Progress(const Progress&) = delete;
   Progress& operator=(const Progress&) = delete;

@@ -46,7 +46,7 @@ ServerConfig server_config(const Instance& instance, const ServeOptions& options
 // The usual soft limit of 1024 descriptors is below max_connections. Idle clients could then use up the descriptors
 // that backends need, before the server starts to evict connections.
 void fit_descriptor_limit(ServerConfig& config, Console& console) {
-  constexpr rlim_t kReserved = 1024;
+  constexpr rlim_t kReserved = 1024;  // descriptors left for backends and the cache
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
   const rlimit raised{limit.rlim_max, limit.rlim_max};

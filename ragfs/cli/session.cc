@@ -36,7 +36,6 @@ std::string Session::config_file() const {
 std::string Session::source() const { return options_.root.empty() ? config_file() : options_.root; }
 
 std::string Session::command_prefix() const {
-  // Quote the name if it contains characters that are special to a shell.
   const std::string name = source();
   const bool plain = name.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%") ==
                      std::string::npos;

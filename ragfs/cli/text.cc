@@ -10,6 +10,7 @@
 namespace ragfs::cli {
 namespace {
 
+// Control characters, zero-width characters, line separators, bidirectional formatting and the byte order mark.
 bool is_unsafe_on_terminal(uint32_t code) {
   return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
          (code >= 0x2028 && code <= 0x202E) || (code >= 0x2066 && code <= 0x2069) || code == 0xFEFF;
@@ -72,7 +73,7 @@ std::string format_bytes(uint64_t bytes) {
   static constexpr const char* kUnits[] = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
   double value = static_cast<double>(bytes) / 1024;
   size_t unit = 0;
-  while (value >= 1023.95 && unit < 5) {
+  while (value >= 1023.95 && unit < 5) {  // a larger value would be printed as 1024.0
     value /= 1024;
     ++unit;
   }

@@ -45,7 +45,6 @@ class Validator {
     add_problem(env_field, "both an environment variable and a file are set; remove one of them");
   }
 
-  // Rejects settings that need a feature that this build lacks.
   void check_features() {
     const auto require = [&](const feature::Feature& needed, const std::string& field) {
       if (!needed.built) add_problem(field, needed.missing_message());

@@ -56,10 +56,8 @@ struct Field {
   std::function<size_t(const void*)> count;                 // section_list: the number of elements
   std::function<const void*(const void*, size_t)> element;  // section_list: the element at an index
 
-  // Like address(), for reading.
   const void* member_of(const void* owner) const { return address(const_cast<void*>(owner)); }
 
-  // Chainable setters.
   Field&& help(std::string text) && { return description = std::move(text), std::move(*this); }
   Field&& range(double low, double high) && { return min = low, max = high, std::move(*this); }
   Field&& range(double low, double high, std::string in_unit) && {

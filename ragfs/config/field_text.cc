@@ -12,7 +12,6 @@
 namespace ragfs {
 namespace {
 
-// Returns `text` as a double-quoted YAML string.
 std::string quote_text(const std::string& text) {
   std::string out = "\"";
   for (const char c : text) {
@@ -66,7 +65,7 @@ void append_markdown(const Section& section, const void* owner, const std::strin
     out += fmt::format("| `{}` | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
                        field.description);
   }
-  const MountConfig mount;
+  const MountConfig mount;  // supplies the defaults for the only list of sections
   for (const Field& field : section.fields) {
     const std::string field_path = key_path_in(path, field.name);
     if (field.kind == FieldKind::section) {

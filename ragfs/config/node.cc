@@ -21,7 +21,6 @@ namespace {
 constexpr size_t kMaxNodes = 100'000;
 constexpr int kMaxDepth = 64;
 
-// Converts a yaml-cpp tree to a Node and enforces the limits on size and depth.
 struct Converter {
   std::string_view file;
   size_t nodes = 0;
@@ -60,7 +59,7 @@ struct Converter {
       case YAML::NodeType::Scalar:
         node.kind = Node::Kind::scalar;
         node.text = from.Scalar();
-        node.quoted = from.Tag() == "!";
+        node.quoted = from.Tag() == "!";  // the tag that yaml-cpp gives a quoted scalar
         return node;
       case YAML::NodeType::Sequence:
         node.kind = Node::Kind::sequence;

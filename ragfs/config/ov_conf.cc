@@ -37,12 +37,10 @@ void put(Node& section, const std::string& key, Node value) {
   section.entries.push_back({key, line, std::move(value)});
 }
 
-// Like Node::find(), but `section` may be nullptr.
 const Node* find_key(const Node* section, std::string_view key) {
   return section == nullptr ? nullptr : section->find(key);
 }
 
-// Like find_key(), but treats a null value as absent.
 const Node* find_non_null(const Node* section, std::string_view key) {
   const Node* node = find_key(section, key);
   return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
@@ -89,7 +87,7 @@ class Translator {
     report_.add_error(node.line, field, message);
   }
 
-  // Reports the keys in storage.agfs that are not translated.
+  // Reports the keys in storage.agfs that are not translated. A timeout of 10, the default, is not reported.
   void report_unused() {
     if (const Node* backups = find_non_null(agfs_, "backups")) {
       error(*backups, "storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");

@@ -60,7 +60,6 @@ Json value_or_null(const std::optional<T>& value) {
   return value ? Json(*value) : Json(nullptr);
 }
 
-// Returns null for an unset optional value.
 Json value_as_json(const Field& field, const void* owner) {
   const void* member = field.member_of(owner);
   switch (field.kind) {

@@ -46,7 +46,6 @@ std::string range_text(const Field& field) {
 // Returns false for NaN and infinity too.
 bool is_in_range(const Field& field, double value) { return value >= field.min && value <= field.max; }
 
-// Returns true if all of `text` is a number.
 template <typename T>
 bool parse_number(std::string_view text, T& value) {
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -112,7 +111,6 @@ class ValueParser {
     reject(field, node);
   }
 
-  // `Target` is Number or std::optional<Number>.
   template <typename Number, typename Target>
   void read_number(const Field& field, const Node& node, Target& target) {
     Number parsed = 0;

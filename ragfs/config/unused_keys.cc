@@ -24,7 +24,8 @@ struct UnusedKeyRule {
   RuleKind kind;
 };
 
-// The rules that apply to one configuration. An earlier rule hides later ones for the same key.
+// The keys that would have no effect in one configuration, whether or not they are set. An earlier rule hides later
+// ones for the same key. A reason completes the message "KEY: has no effect REASON, or remove it".
 class UnusedKeyRules {
  public:
   explicit UnusedKeyRules(const Config& config) : config_(config) {

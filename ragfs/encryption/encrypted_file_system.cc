@@ -20,7 +20,7 @@ namespace {
 
 // try_read() runs on an event loop, so larger files are left to read().
 constexpr size_t kMaxTryReadBytes = size_t{64} << 10;
-constexpr int kMaxAttempts = 1000;
+constexpr int kMaxAttempts = 1000;  // of a compare-and-swap loop
 // A partial write or truncate holds the whole file in memory.
 constexpr uint64_t kMaxPartialWriteBytes = uint64_t{1} << 30;
 // grep does not prefetch larger files.
@@ -90,8 +90,8 @@ std::unexpected<Error> storage_mismatch(FileSystem& storage, std::string_view re
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
                                          KeyRule rule)
     : FileSystemWrapper(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
-  traits_.ripgrep_semantics = false;
-  traits_.reads_whole = true;
+  traits_.ripgrep_semantics = false;  // grep() here does not skip hidden, ignored or binary files
+  traits_.reads_whole = true;         // a range read decrypts the whole file
 }
 
 Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shared_ptr<FileSystem> inner,

@@ -21,7 +21,7 @@
 
 namespace ragfs {
 
-// The guard file in the root of the storage, which shows whether the storage is encrypted. Upstream RAGFS uses it too.
+// A hidden, empty, sealed file in the root marks the storage as encrypted. Upstream RAGFS uses this guard file too.
 inline constexpr std::string_view kStorageGuardName = "backend_meta.json";
 
 // Selects the account whose key encrypts a file.

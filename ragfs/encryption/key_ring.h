@@ -23,7 +23,8 @@ inline constexpr std::string_view kSystemAccount = "_system";
 
 class KeyRing {
  public:
-  // The keys of accounts beyond `max_cached_keys` are derived on every use.
+  // `key_source` is OpenViking's code for where the root key is kept (1 = a local file); files record it unchecked. The
+  // keys of accounts beyond `max_cached_keys` are derived on every use.
   explicit KeyRing(const SecretKey& root, uint8_t key_source = 1, size_t max_cached_keys = 4096);
 
   // Encrypts `content` with the key of `account`. Errors: internal (OpenSSL).
@@ -39,8 +40,8 @@ class KeyRing {
   const SecretKey root_;
   const Sealer sealer_;
   const size_t max_cached_keys_;
-  mutable Mutex mutex_;  // serializes additions to keys_
-  mutable StripedSnapshot<Keys> keys_;
+  mutable Mutex mutex_;                 // serializes additions to keys_
+  mutable StripedSnapshot<Keys> keys_;  // copy-on-write; pin() returns the current map
 };
 
 // Parses OpenViking's key file format: 64 hexadecimal digits with optional surrounding whitespace. Errors: config.

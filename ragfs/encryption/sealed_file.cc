@@ -15,6 +15,8 @@
 namespace ragfs {
 namespace {
 
+// Layout, with sizes in bytes: magic 4, version 1, key source 1, the big-endian lengths of the next three fields 3 x 2,
+// wrapped (encrypted) file key with its tag 48, nonce of the key 12, nonce of the content 12, ciphertext, tag 16.
 constexpr std::string_view kMagic = "OVE1";
 constexpr uint8_t kVersion = 1;
 constexpr size_t kFixedBytes = 12;  // magic, version, key source, three lengths
@@ -26,7 +28,7 @@ static_assert(kHeaderBytes + kTagBytes == kSealedOverheadBytes);
 // OpenSSL takes lengths as int.
 constexpr size_t kMaxChunkBytes = size_t{1} << 30;
 
-constexpr std::string_view kSalt = "openviking-kek-salt-v1";
+constexpr std::string_view kSalt = "openviking-kek-salt-v1";  // HKDF inputs; they must equal those of OpenViking
 constexpr std::string_view kInfo = "openviking:kek:v1:";
 
 using CipherContext = std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)>;
@@ -128,7 +130,6 @@ Result<std::string> Sealer::seal(const SecretKey& account_key, std::string_view 
   std::string sealed;
   sealed.reserve(content.size() + kSealedOverheadBytes);
   sealed += kMagic;
-  // The version, the key source, and three big-endian 16-bit field lengths.
   for (const size_t byte : {size_t{kVersion}, size_t{key_source_}, size_t{0}, kWrappedKeyBytes, size_t{0}, kNonceBytes,
                             size_t{0}, kNonceBytes}) {
     sealed.push_back(static_cast<char>(byte));

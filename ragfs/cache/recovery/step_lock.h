@@ -1,6 +1,7 @@
-// StepLock: serializes the steps of the recovery protocol.
+// StepLock: serializes the steps of recovery, such as starting a run, changing the epoch and shutting down.
 //
-// A step waits for the disk or the provider, so it does not hold a Mutex. The lock is not reentrant.
+// A step waits for the disk or the provider, and no Mutex may be held across I/O. The lock is therefore a flag, and the
+// Mutex is held only to change it. The lock is not reentrant.
 // Thread-safety: may be used from any thread.
 #pragma once
 

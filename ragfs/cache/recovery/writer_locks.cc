@@ -30,7 +30,7 @@ Result<void> WriterLocks::lock_in_child(const LockedTree& tree) const {
   // Another thread of the parent may have been changing locks_ during the fork.
   WriterLocks own(lock_dir_, state_dir_);
   Result<void> locked = own.lock_for_writing(tree);
-  if (locked) own.locks_.detach();
+  if (locked) own.locks_.detach();  // keeps the locks after `own` is destroyed
   return locked;
 }
 

@@ -1,4 +1,6 @@
-// WriterLocks: decides which identity lock (identity_lock.h) this process needs to cache or modify a backend.
+// WriterLocks: decides which writer lock (identity_lock.h) this process needs to cache or modify a backend. Serving
+// hits without asking the backend needs the exclusive lock; any other writer needs a shared one. A LockedTree names the
+// data.
 //
 // Thread-safety: not thread-safe, except for lock_in_child() and close_in_child().
 #pragma once

@@ -24,8 +24,8 @@ std::string node_address(const std::string& host, int64_t port) {
   return Endpoint{.host = host, .port = static_cast<uint16_t>(port)}.text();
 }
 
-// Parses a CLUSTER SLOTS reply. A node without a host is assumed to be on `queried_host`. Returns an empty map if the
-// reply is malformed or assigns no slots.
+// Parses a CLUSTER SLOTS reply. Each range is [first slot, last slot, [host, port, ...] of the primary, replicas...]. A
+// node without a host is on `queried_host`. Returns an empty map if the reply is malformed or assigns no slots.
 SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host) {
   if (reply.items.empty()) return {};
   SlotOwners owners(kSlots);
@@ -223,8 +223,8 @@ bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const S
   return true;
 }
 
-// Records the identity of every node before the first map is used, so that later first connections are not seen as
-// changes.
+// A first connection to a node changes the incarnation, which invalidates the cache. Connecting to every node before
+// the first map is used makes all these changes happen at the start.
 void ClusterRouter::connect_to_all(const SlotOwners& owners) {
   for (const std::string& address : std::set<std::string>(owners.begin(), owners.end())) {
     if (address.empty()) continue;

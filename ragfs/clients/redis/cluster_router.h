@@ -4,9 +4,9 @@
 // Callers keep using the current map meanwhile.
 //
 // A slot that changes owner was either migrated or taken over. It counts as migrated if the old owner is still a
-// primary with the same identity and confirms the move, by MOVED or in its own slot map. A migration preserves the
-// data. A takeover, as in a failover, may lose acknowledged writes, so the Incarnation changes before the new map is
-// used.
+// primary with the same identity (process, role and replication ID) and confirms the move, by MOVED or in its own slot
+// map. A migration preserves the data. A takeover, as in a failover, may lose acknowledged writes, so the Incarnation
+// changes before the new map is used.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -44,7 +44,6 @@ class ClusterRouter final : public Router {
   Result<void> wait_for_map_locked(Deadline deadline) RAGFS_REQUIRES(mutex_);
   void refresh_if_due_locked() RAGFS_REQUIRES(mutex_);
   std::shared_ptr<NodePool> pool_locked(const std::string& address) RAGFS_REQUIRES(mutex_);
-  // The time limit for reading the slot map of one node.
   Deadline query_deadline() const;
   // Runs on the background thread: reads a new map, checks it for takeovers and publishes it.
   void refresh();
@@ -64,11 +63,11 @@ class ClusterRouter final : public Router {
   std::vector<std::shared_ptr<NodePool>> retired_ RAGFS_GUARDED_BY(mutex_);  // pools of nodes without slots
   std::thread refresher_ RAGFS_GUARDED_BY(mutex_);
   bool refreshing_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool stale_ RAGFS_GUARDED_BY(mutex_) = true;
+  bool stale_ RAGFS_GUARDED_BY(mutex_) = true;  // a refresh is needed
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t refreshed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t seed_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;  // failed refreshes; error_ is the last error
+  uint64_t seed_ RAGFS_GUARDED_BY(mutex_) = 0;      // selects the node that read_map() asks first
   Error error_ RAGFS_GUARDED_BY(mutex_);
 };
 

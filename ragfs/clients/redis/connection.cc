@@ -63,7 +63,8 @@ Result<void> identify(ClientContext& context, Connection& connection, Deadline d
   if (auto done = connection.pipeline.run(request); !done) return done;
   connection.identity = parse_identity(request.replies);
   const ServerIdentity& identity = connection.identity;
-  // If the identity commands were denied, check that the server accepts commands at all.
+  // If the identity commands were denied, check that the server accepts commands at all. `internal` stands for an
+  // unknown command or an unclassified error reply, and is tolerated.
   if (!identity.known) {
     const auto pong = run_checked(context, connection, encode_command({"PING"}), deadline);
     if (!pong && pong.error().code != ErrorCode::internal) return std::unexpected(pong.error());

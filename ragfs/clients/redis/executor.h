@@ -45,7 +45,6 @@ class Executor {
   // Returns one result per item, in order.
   std::vector<Result<RespValue>> run_many(const Batch& batch, Deadline deadline);
 
-  // Sends PING to every primary.
   Result<void> ping_all(Deadline deadline);
 
   // Counts an error reply from `pool`, refreshes the topology or reconnects if necessary, and converts it to an Error.

@@ -155,7 +155,8 @@ void NodePool::open_one() {
       identity_ = identity;
       unidentified_ = identity.empty();
     }
-    // The old connections are closed and the new one is not yet in the pool, so no reply can precede this update.
+    // The cache must see the new incarnation before any reply of a new server. No request can run at this point: the
+    // connections to a replaced server are closed, and the new one is not yet in the pool.
     if (role_ == ServerRole::primary && incarnation_.observe(name_, (*opened)->identity)) {
       context_.stats.add(Event::identity_changes);
     }

@@ -4,9 +4,9 @@
 // opened one at a time on a background thread with connect_timeout_ms. A caller stops waiting at its own deadline, but
 // the attempt continues for later callers.
 //
-// The server behind a pool can change, for example in a failover. If a new connection reports a different identity, the
-// pool closes the old connections and updates the Incarnation before it uses the new one. Active connections repeat the
-// identity check every verify_interval_ms, pipelined with a regular request.
+// The server behind a pool can change, for example in a failover. If a new connection reports a different identity
+// (process, role or replication ID), the pool closes the old connections and updates the Incarnation before it uses the
+// new one. Active connections repeat the check every verify_interval_ms, pipelined with a regular request.
 // Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
@@ -71,8 +71,8 @@ class NodePool {
   mutable Mutex mutex_;
   CondVar opened_;
   std::vector<std::shared_ptr<Connection>> connections_ RAGFS_GUARDED_BY(mutex_);
-  std::string identity_ RAGFS_GUARDED_BY(mutex_);  // of the server behind connections_
-  bool unidentified_ RAGFS_GUARDED_BY(mutex_) = false;
+  std::string identity_ RAGFS_GUARDED_BY(mutex_);       // of the server behind connections_
+  bool unidentified_ RAGFS_GUARDED_BY(mutex_) = false;  // the server does not report its identity
   bool opening_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
   uint64_t failed_openings_ RAGFS_GUARDED_BY(mutex_) = 0;

@@ -65,8 +65,7 @@ class Pipeline {
   enum class WaitResult : uint8_t { done, became_reader };
 
   bool enqueue(Request& request);
-  void flush(Request& request);
-  // Waits until the request has completed or this thread has become the reader.
+  void flush(Request& request);  // as the writer: sends its own commands, then all that others queue
   WaitResult wait_or_become_reader(Request& request);
   void read_replies(Request& request);
   // Dispatches all replies received so far. Returns false if the connection has failed.

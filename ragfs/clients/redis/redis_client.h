@@ -54,7 +54,6 @@ class RedisClient {
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline);
   // Sends PING to every primary.
   Result<void> health(Deadline deadline);
-  // Closes the client permanently.
   void close();
 
  private:

@@ -59,7 +59,6 @@ class RedisStats {
   // Records the latest eviction and expiry counts of the server process `run_id`. The metrics are sums over all
   // processes.
   void record_server_counts(const std::string& run_id, uint64_t evicted, uint64_t expired);
-  // Returns the name and current value of every metric.
   std::vector<std::pair<std::string, double>> snapshot() const;
 
  private:

@@ -32,6 +32,7 @@ void append_command(std::string& out, std::span<const std::string_view> argv) {
 void fill_empty_argument(std::string& out, std::initializer_list<std::string_view> parts) {
   size_t size = 0;
   for (const std::string_view part : parts) size += part.size();
+  // RESP encodes an argument as "$<length>\r\n<bytes>\r\n". length_at is the position of the "0".
   const size_t length_at = out.rfind("$0\r\n\r\n") + 1;
   const std::string tail = out.substr(length_at + 3);  // from the CRLF that ends the argument
   out.resize(length_at);

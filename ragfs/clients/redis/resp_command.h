@@ -22,7 +22,6 @@ inline void append_command(std::string& out, std::initializer_list<std::string_v
   append_command(out, std::span(argv.begin(), argv.size()));
 }
 
-// Returns one encoded command.
 inline std::string encode_command(std::initializer_list<std::string_view> argv) {
   std::string out;
   append_command(out, argv);

@@ -102,7 +102,8 @@ void RespParser::commit(size_t count) {
 Result<std::optional<RespValue>> RespParser::next() {
   if (large_) {
     if (large_->filled < large_->buffer.capacity()) return std::nullopt;
-    // Let the reader complete an empty string. add_string() substitutes the received content.
+    // The reader has seen only the "$" of this string. Let it complete an empty string; add_string() substitutes
+    // large_.
     constexpr std::string_view kEmptyString = "0\r\n\r\n";
     redisReaderFeed(reader_, kEmptyString.data(), kEmptyString.size());
   }
@@ -141,7 +142,7 @@ void RespParser::check_incomplete_element() {
     const std::string_view received = pending.substr(header.size());
     large_.emplace(LargeString{ByteBuffer(size + kCrlf.size()), received.size()});
     std::memcpy(large_->buffer.data(), received.data(), received.size());
-    reader_->pos = reader_->len;
+    reader_->pos = reader_->len;  // discards the length line and the content from the reader
   }
 }
 

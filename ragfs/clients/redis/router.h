@@ -17,7 +17,6 @@ class Router {
  public:
   virtual ~Router() = default;
 
-  // Returns true in cluster mode.
   virtual bool clustered() const = 0;
   // Returns the pool of the primary that owns `slot`. The slot is ignored outside cluster mode. Errors: unavailable,
   // timeout.

@@ -45,7 +45,7 @@ ServerIdentity parse_identity(std::span<const RespValue> replies) {
   const auto text_of = [&](size_t i) {
     return replies[i].type == RespType::text ? replies[i].text.view() : std::string_view();
   };
-  const std::string_view replication = text_of(2);
+  const std::string_view replication = text_of(2);  // the replies are in the order of identity_commands()
   out.run_id = info_field(text_of(1), "run_id");
   out.role = info_field(replication, "role");
   out.replication_id = info_field(replication, "master_replid");

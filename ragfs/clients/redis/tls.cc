@@ -78,7 +78,6 @@ bool set_expected_name(SSL* ssl, const std::string& name) {
 }  // namespace
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& config) {
-  // make_shared cannot call the private constructor.
   const std::shared_ptr<TlsContext> created = std::unique_ptr<TlsContext>(new TlsContext(config));
   const DeferFork defer_fork;  // OpenSSL takes global locks
   created->context_ = SSL_CTX_new(TLS_client_method());

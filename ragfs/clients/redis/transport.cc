@@ -27,7 +27,6 @@ int poll_ms(Deadline deadline) {
   return static_cast<int>(std::min<int64_t>(ms, INT_MAX));
 }
 
-// Returns true if an event occurred before the deadline.
 bool poll_until(int fd, short events, Deadline deadline) {
   for (;;) {
     pollfd at{.fd = fd, .events = events, .revents = 0};

@@ -45,7 +45,7 @@ class Transport {
   std::unexpected<Error> io_error(std::string_view operation, int sys_errno) const;
 
   const int fd_;
-  const ForkGuard socket_guard_;
+  const ForkGuard socket_guard_;  // a child of fork() loses its copy of fd_
   const std::string server_;
   std::unique_ptr<TlsStream> tls_;
 };

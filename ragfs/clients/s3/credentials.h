@@ -33,7 +33,6 @@ Result<AwsProfile> read_aws_profile(const std::string& profile, const Environmen
 
 class CredentialSource {
  public:
-  // Uses fixed credentials.
   explicit CredentialSource(Credentials given);
   // Starts with `initial`. refresh() reloads `profile` from the environment and the files.
   CredentialSource(std::string profile, Credentials initial);

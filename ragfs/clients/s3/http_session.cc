@@ -13,7 +13,7 @@ namespace {
 constexpr int64_t kStallCheckMs = 250;  // interval between checks for stalled transfers
 constexpr long kMaxCachedConnections = 16;
 
-// libcurl and OpenSSL take global locks, so calls that can reach those run inside a DeferFork.
+// libcurl and OpenSSL take global locks, which a child would inherit. A DeferFork makes fork() wait for such calls.
 bool curl_is_ready() {
   const DeferFork defer_fork;
   static const bool ready = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;  // thread-safe since 7.84

@@ -73,8 +73,8 @@ class HttpSession {
   struct Transfer;
   void collect(std::vector<Completion>& completed);
   void fail_stalled(std::vector<Completion>& completed);
-  std::unique_ptr<Transfer> release(const void* easy);
-  void watch_sockets(void* easy);
+  std::unique_ptr<Transfer> release(const void* easy);  // ends the transfer of a CURL ("easy") handle
+  void watch_sockets(void* easy);                       // makes a child of fork() lose its copies of the sockets
 
   const HttpLimits limits_;
   void* multi_;              // CURLM
@@ -91,7 +91,6 @@ class HttpSessionPool {
         max_sessions_(max_sessions),
         fork_guard_([this] { abandon(&mutex_, &freed_, &in_use_, &free_); }) {}
 
-  // Returns the session to the pool when destroyed.
   class Lease {
    public:
     Lease(HttpSessionPool& pool, std::unique_ptr<HttpSession> session) : pool_(&pool), session_(std::move(session)) {}

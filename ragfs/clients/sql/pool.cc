@@ -29,6 +29,7 @@ void Pool::before_fork() {
   if (config_.embedded) std::erase_if(idle_, [](const auto& connection) { return connection->locks_file(); });
 }
 
+// abandon() resets the members without running destructors, which would close the sessions of the parent.
 void Pool::in_child() {
   if (!config_.embedded) abandon(&mutex_, &freed_, &idle_, &in_use_, &writing_);
 }

@@ -60,7 +60,7 @@ class Pool {
  private:
   bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
   void release(std::unique_ptr<Connection> connection, bool writes);
-  std::optional<DeferFork> defer_fork() const;
+  std::optional<DeferFork> defer_fork() const;  // if embedded: fork() waits while the result exists
   void before_fork() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
   void in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
 

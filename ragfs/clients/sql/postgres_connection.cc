@@ -25,16 +25,17 @@ constexpr Oid kInt4 = 23;
 // Maps an SQLSTATE to an ErrorCode. The first two characters of an SQLSTATE are its class. See
 // https://www.postgresql.org/docs/15/errcodes-appendix.html.
 ErrorCode postgres_error_code(std::string_view state) {
+  // serialization_failure, deadlock_detected, lock_not_available
   if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;
-  if (state == "23505") return ErrorCode::already_exists;
-  if (state == "57014") return ErrorCode::timeout;
-  if (state == "25006") return ErrorCode::read_only;
-  if (state == "42501") return ErrorCode::permission_denied;
-  if (state == "3D000") return ErrorCode::config;
+  if (state == "23505") return ErrorCode::already_exists;     // unique_violation
+  if (state == "57014") return ErrorCode::timeout;            // query_canceled
+  if (state == "25006") return ErrorCode::read_only;          // read_only_sql_transaction
+  if (state == "42501") return ErrorCode::permission_denied;  // insufficient_privilege
+  if (state == "3D000") return ErrorCode::config;             // invalid_catalog_name
   const std::string_view group = state.substr(0, 2);
-  if (group == "53") return ErrorCode::full;
-  if (group == "28") return ErrorCode::permission_denied;
-  if (group == "57" || group == "08") return ErrorCode::network;
+  if (group == "53") return ErrorCode::full;                      // insufficient resources
+  if (group == "28") return ErrorCode::permission_denied;         // invalid authorization
+  if (group == "57" || group == "08") return ErrorCode::network;  // operator intervention, connection exception
   return ErrorCode::io;
 }
 
@@ -45,7 +46,6 @@ std::string trimmed(const char* text) {
   return line;
 }
 
-// Waits for a socket event. Returns false if the deadline passes first.
 bool wait_for(int socket, short events, Deadline deadline) {
   pollfd wanted{.fd = socket, .events = events, .revents = 0};
   for (;;) {
@@ -56,7 +56,6 @@ bool wait_for(int socket, short events, Deadline deadline) {
   }
 }
 
-// Replaces each '?' with $1, $2, and so on.
 std::string number_placeholders(std::string_view statement) {
   std::string out;
   int count = 0;

@@ -10,10 +10,10 @@
 namespace ragfs::sql {
 namespace {
 
-constexpr int kStepsBetweenChecks = 10'000;
+constexpr int kStepsBetweenChecks = 10'000;  // SQLite instructions between checks of the deadline
 
 ErrorCode sqlite_error_code(int code) {
-  switch (code & 0xff) {
+  switch (code & 0xff) {  // the primary code of an extended result code
     case SQLITE_BUSY:
     case SQLITE_LOCKED: return ErrorCode::would_block;
     case SQLITE_CONSTRAINT: return ErrorCode::already_exists;
