@@ -1,9 +1,8 @@
 // AsyncLocks: lets asyncio code await path locks of a LeaseManager.
 //
-// Without a LeaseStore, a free lock is granted immediately. Other requests are queued, and one thread per client
-// retries them whenever a lock is released. Waiting therefore occupies no thread of the caller's executor, which the
-// release may need. A lock that is granted after its waiter was cancelled is released. At most kMaxWaiters requests can
-// wait.
+// If locks are local to this process (no LeaseStore), a free lock is granted immediately. Other requests are queued,
+// and one thread per client retries them whenever a lock is released. Waiting therefore occupies no thread of the
+// caller's executor, which the release may need. A lock that is granted after its waiter was cancelled is released.
 // Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
@@ -41,7 +40,7 @@ class AsyncLocks {
  private:
   struct Waiter {
     std::vector<LockRequest> requests;
-    std::string owner_lease;
+    std::string owner_lease;  // the lease whose owner the new lease joins; "" = a new owner
     int64_t timeout_ms = 0;
     Deadline deadline;
     PyObject* loop = nullptr;    // owned; accessed only with the GIL

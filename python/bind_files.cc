@@ -143,7 +143,6 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   return out;
 }
 
-// Common body of most mutations: converts the arguments, runs `operation` without the GIL and returns {"message": ...}.
 template <typename Function>
 py::dict mutate(py::handle path, py::handle ctx, const char* success_message, const Function& operation) {
   const std::string_view text = text_of(path, "path");
@@ -237,7 +236,7 @@ void bind_moves(ClientClass& type) {
 void bind_files(ClientClass& type) {
   const py::none none;
   type.def("_read", read, arg("path"), arg("offset") = 0, arg("size") = -1, arg("stream") = false, arg("ctx") = none);
-  bind_direct_read(type);
+  bind_direct_read(type);  // defines read() and cat(), which fall back to _read
   type.def("stat", stat, arg("path"), arg("ctx") = none);
   type.def("glob_directory", glob, arg("path"), arg("pattern"), arg("show_hidden") = false, arg("page_size") = none,
            arg("level_limit") = none, arg("continuation_token") = none, arg("ctx") = none);

@@ -1,4 +1,8 @@
 // Path-lock methods of RAGFSBindingClient.
+//
+// An "exact" lock covers one path, a "tree" lock also its subtree. An owned lease dict has the ownership_ref that
+// release, refresh and handoff require; a borrowed one lacks it. A handoff parks a lease, with its locks, until another
+// task or process adopts it. `ctx` is unused; context_of() is called only for its type check.
 #include <fmt/format.h>
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Python bindings of PrivacyMatcher and PrivacyExtractor.
+// Python bindings of PrivacyMatcher and PrivacyExtractor. The *_limited results end in a flag: too many matches.
 #include <utility>
 
 #include "openviking/privacy/privacy_extractor.h"
@@ -11,7 +11,7 @@ namespace {
 using py::arg;
 
 std::u32string code_points_of(py::handle object, const char* argument) {
-  (void)text_of(object, argument);
+  (void)text_of(object, argument);  // raises unless it is a str with valid Unicode
   std::u32string out(static_cast<size_t>(PyUnicode_GET_LENGTH(object.ptr())), U'\0');
   static_assert(sizeof(char32_t) == sizeof(Py_UCS4));
   if (!out.empty() && PyUnicode_AsUCS4(object.ptr(), reinterpret_cast<Py_UCS4*>(out.data()),

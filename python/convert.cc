@@ -42,7 +42,6 @@ PyObject* interned(const char* text) {
   return object;
 }
 
-// Interned keys of a file dict, in insertion order.
 struct FileKeys {
   PyObject* const name = interned("name");
   PyObject* const size = interned("size");

@@ -114,6 +114,7 @@ class FileDicts {
 };
 // dict[key] = item. Steals the reference to `item`. If `item` is nullptr, throws the pending Python exception.
 void set_item(PyObject* dict, PyObject* key, PyObject* item);
+// Only an `owned` dict includes ownership_ref, which is needed to release, refresh or hand off the lease.
 py::object lease_dict(const LeaseRef& lease, bool owned);
 // The fields of a lease dict that identify an owned lease.
 struct LeaseArgument {

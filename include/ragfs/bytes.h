@@ -80,7 +80,6 @@ class Bytes {
     if (owner_ != nullptr) owner_->drop_ref();
   }
 
-  // Copies `text` into a new buffer.
   static Bytes copy(std::string_view text);
   // Takes ownership of `text` without copying its characters.
   static Bytes from_string(std::string text);

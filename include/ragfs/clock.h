@@ -1,6 +1,6 @@
 // Clock: the source of time for timeouts, expiry and measurements. Tests substitute a ManualClock.
 //
-// It is unrelated to the cache's logical clock, which counts mutations.
+// It is unrelated to the cache's sequence numbers, which count mutations.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -32,7 +32,6 @@ class ManualClock final : public Clock {
   explicit ManualClock(int64_t start_ns = 1'000'000'000) : monotonic_(start_ns), wall_(start_ns) {}
   int64_t monotonic_ns() const override { return monotonic_.load(); }
   int64_t wall_ns() const override { return wall_.load(); }
-  // Advances both the monotonic and the wall clock.
   void advance_ns(int64_t by_ns) {
     monotonic_ += by_ns;
     wall_ += by_ns;

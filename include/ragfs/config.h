@@ -44,7 +44,7 @@ struct S3Section {
   int64_t max_parallel = 16;
   int64_t max_calls = 64;
   uint64_t part_bytes = 16ULL << 20;
-  // Not keys: secrets that a program passes directly. They override the fields above and are never printed.
+  // Not in the file: secrets that a program passes directly. They override the fields above and are never printed.
   std::string given_secret_access_key;
   std::string given_session_token;
   friend bool operator==(const S3Section&, const S3Section&) = default;
@@ -66,8 +66,8 @@ struct SqlSection {
   int64_t pool_size = 8;
   int64_t busy_timeout_ms = 5'000;
   uint64_t max_file_bytes = 5ULL << 20;
-  std::string given_password;  // not a key; see S3Section::given_secret_access_key
-  bool temporary = false;      // not a key; with an empty db_path, use a temporary file instead of memory
+  std::string given_password;  // not in the file; see S3Section::given_secret_access_key
+  bool temporary = false;      // not in the file; with an empty db_path, use a temporary file instead of memory
   friend bool operator==(const SqlSection&, const SqlSection&) = default;
 };
 
@@ -78,7 +78,7 @@ struct QueueSection {
   int64_t recover_stale_sec = 0;
   int64_t visibility_timeout_sec = 0;
   int64_t busy_timeout_ms = 5'000;
-  std::optional<std::string> service_name;  // not a key; replaces CacheConfig::name_space in Redis keys
+  std::optional<std::string> service_name;  // not in the file; replaces CacheConfig::name_space in Redis keys
   friend bool operator==(const QueueSection&, const QueueSection&) = default;
 };
 
@@ -126,7 +126,7 @@ struct DiskSection {
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
   uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
-  std::string admission = "second_touch";
+  std::string admission = "second_touch";  // second_touch (evicted objects that were used twice), all, on_put
   int64_t promote_hits = 2;
   uint64_t queue_bytes = 64ULL << 20;  // per directory
   int64_t flush_ms = 2000;
@@ -236,7 +236,7 @@ struct CacheConfig {
   std::string inherited = "verify";  // entries of earlier epochs: verify, discard
   uint64_t max_file_size_bytes = 1ULL << 20;
   uint64_t max_listing_bytes = 1ULL << 20;
-  std::string write_admission = "all";
+  std::string write_admission = "all";  // written files that are cached: all, read_before
   std::vector<std::string> cacheable_prefixes;
   std::vector<std::string> bypass_prefixes;
   std::vector<std::string> bypass_globs;
@@ -246,12 +246,12 @@ struct CacheConfig {
   std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};
   NegativeConfig negative;
   PrefetchSection prefetch;
-  bool hot_keys = true;
+  bool hot_keys = true;  // track the most frequently read objects
   bool warm_on_start = false;
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
-  std::string verify_dram = "sample";
-  int64_t verify_sample = 0;  // compare one in this many hits with the backend; 0 = off
+  std::string verify_dram = "sample";  // checksum test of memory hits: off, sample, always
+  int64_t verify_sample = 0;           // compare one in this many hits with the backend; 0 = off
   EmbeddedSection embedded;
   RedisSection redis;
   MooncakeSection mooncake;

@@ -23,14 +23,14 @@ enum class ErrorCode : uint8_t {
   directory_not_empty,
   invalid_operation,
   io,
-  plugin,
+  plugin,  // a failure specific to a type of backend
   config,
   mount_point_not_found,
   mount_point_exists,
   serialization,
   network,
   timeout,
-  would_block,
+  would_block,  // the object is busy; a retry may succeed
   context_missing,
   internal,
   // Returned by cache providers.
@@ -95,7 +95,6 @@ inline std::unexpected<Error> fail(ErrorCode code, std::string message, int sys_
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno});
 }
 
-// Like fail(), and sets Error::client_safe.
 inline std::unexpected<Error> fail_client_safe(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno, true});
 }

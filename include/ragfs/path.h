@@ -96,7 +96,6 @@ class PathArg {
   std::string owned_;
 };
 
-// Like fail(), with `path` as the message.
 inline std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
 
 }  // namespace ragfs

@@ -159,7 +159,6 @@ class CacheProvider {
   virtual Result<void> close(Deadline deadline) = 0;
 };
 
-// Returns whether `key` begins with one of `prefixes`.
 bool begins_with_any(std::string_view key, std::span<const std::string> prefixes);
 
 // Returns whether a put that failed with `error` may still take effect later.

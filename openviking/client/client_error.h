@@ -26,7 +26,6 @@ inline std::unexpected<ClientError> fail_with(std::string type, std::string mess
   return std::unexpected<ClientError>(ClientError{std::move(type), std::move(message)});
 }
 
-// Upstream's exception for a cache provider that cannot be started.
 inline std::unexpected<ClientError> provider_init_error(const std::string& text) {
   return fail_with("RuntimeError",
                    "Failed to build RAGFS stack: configuration error: cache provider init failed: " + text);

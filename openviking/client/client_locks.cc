@@ -34,8 +34,8 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
     return std::unexpected(resolved.error());
   }
   std::string normalized(location.path.text());
-  if (in_redis_) return LockRequest{normalized, tree, normalized};
-  // FileLeaseStore chooses the file and creates its directory once the lock is free.
+  if (in_redis_) return LockRequest{normalized, tree, normalized};  // path, tree, lock path
+  // If other processes can reach the path, FileLeaseStore picks the file and makes its directory once the lock is free.
   const FileLeaseStore* const files = locks_.file_store();
   if (files != nullptr && files->is_shared(normalized))
     return LockRequest{normalized, tree, lease_lock_path(normalized, tree)};

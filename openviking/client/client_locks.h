@@ -26,15 +26,16 @@ class ClientLocks {
 
   // The leases of this process. A child of fork() starts without any.
   LeaseManager& leases() const { return locks_.leases(); }
-  // Returns the request for a lease on `path`. With `to_acquire`, also creates the directory of its lock file.
+  // Returns the request for a lease on `path`, and with `tree` on its subtree. With `to_acquire`, also creates the
+  // directory of its lock file.
   ClientResult<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
 
   struct Target {
     const ResolvedPath* location;
     bool tree;
   };
-  // Takes the automatic lock of a mutation, or checks the lease in `ctx`. Without `make_parents`, a missing parent is
-  // reported as "not found" for the first target.
+  // Locks `targets` for one mutation (the automatic lock). If `ctx` has a lease, only checks that it covers them.
+  // Without `make_parents`, a missing parent is reported as "not found" for the first target.
   ClientResult<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets,
                                         ClientOp op = ClientOp::write, bool make_parents = true);
 
@@ -45,7 +46,7 @@ class ClientLocks {
   MountTable& table_;
   const PathResolver resolver_;
   PathLocks& locks_;
-  const bool in_redis_;
+  const bool in_redis_;  // locks are Redis keys, so there are no lock files
   const int64_t timeout_ms_;
 };
 

@@ -62,7 +62,7 @@ ClientResult<void> ClientMounts::attach(const OpenedMount& mount) {
 
   ClientOp failed_call = ClientOp::other;
   AttachOptions options;
-  options.invalidate = true;
+  options.invalidate = true;  // the cache may hold outdated entries from an earlier mount of this storage
   if (!encrypts_) {
     options.prepare = [&](FileSystem& storage) {
       Result<void> created = make_guard_file(storage);

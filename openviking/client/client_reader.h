@@ -46,6 +46,7 @@ class ClientReader {
   ClientResult<FileInfo> stat(const Context& ctx, std::string_view path);
   ClientResult<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
   ClientResult<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);
+  // `has_token`: the caller passed a continuation token. An empty one is then an error instead of the first page.
   ClientResult<GlobPage> glob(const Context& ctx, std::string_view path, std::string_view pattern,
                               const GlobOptions& options, bool has_token);
   ClientResult<std::vector<GrepMatch>> grep(const Context& ctx, std::string_view path, GrepOptions options);

@@ -135,6 +135,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
       return fail_with("AGFSAlreadyExistsError", fmt::format("already exists: {}", target.in_mount().text()));
     }
   }
+  // Lock files move with their directory. `removal` keeps their locks valid, and renamed_to() deletes the moved files.
   auto removal = to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename);
   if (!removal) return std::unexpected(std::move(removal.error()));
   auto result = table_.rename(ctx, source.path, target.path);

@@ -36,7 +36,7 @@ class ClientWriter {
   // Returns false, and copies nothing, if the paths are in different mounts.
   ClientResult<bool> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
   ClientResult<void> chmod(const Context& ctx, std::string_view path, uint32_t mode);
-  // Writes the files of a context directory under one batch of locks, and returns the result for each.
+  // Writes the content file, abstract and overview of the directory `path` under one batch of locks.
   ClientResult<std::vector<WrittenPart>> write_context(const Context& ctx, std::string_view path,
                                                        const ContextFiles& files);
 

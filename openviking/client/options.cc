@@ -38,7 +38,6 @@ ClientResult<std::string> read_file(const std::string& path) {
   return text.str();
 }
 
-// Maps a provider name of an OpenViking configuration to the RAGFS name.
 std::string provider_name(const std::string& name) { return name == "memory" ? "embedded" : name; }
 
 // Reads section[key] into `out`, unless it is absent or null. Returns false if it has the wrong type.
@@ -124,7 +123,7 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
 ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!section.is_object()) return bad_cache("binding cache config must be an object");
   if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
-  bool runtime_enabled = false;
+  bool runtime_enabled = false;  // Redis can store locks and queues even if files are not cached
   if (!read_field(section, "runtime_enabled", runtime_enabled)) return bad_cache("runtime_enabled must be a boolean");
   int64_t max_file_size = static_cast<int64_t>(options.config.cache.max_file_size_bytes);
   if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {

@@ -1,5 +1,5 @@
 // Options: the configuration of a Client. It is merged from the sections that OpenViking passes to the constructor,
-// from ov.conf, and from the YAML file that the environment variable RAGFS_CONFIG names.
+// from ov.conf (OpenViking's JSON file), and from the YAML file that the environment variable RAGFS_CONFIG names.
 //
 // The YAML file holds the settings that OpenViking's schema would reject, such as the provider "embedded", cache sizes
 // and a shared cache. Mounts are not configured here; mount() creates them.
@@ -32,7 +32,7 @@ struct Options {
   std::vector<std::string> warnings;       // about options that have no effect
 };
 
-// `config` is null if the caller passed none. An empty path means no file.
+// `config` is null if the caller passed none. `config_path` names ov.conf. An empty path means no file.
 // Errors: ValueError, RuntimeError or TypeError, with upstream's messages.
 ClientResult<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
                                     const std::string& git_config_path);

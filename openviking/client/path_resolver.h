@@ -19,7 +19,6 @@ struct ResolvedPath {
   Mount mount;
 
   std::string_view plugin() const { return mount.file_system->traits().type; }
-  // The path relative to the mount.
   PathView in_mount() const { return path.relative_to(mount.path); }
   // Upstream's localfs reports 0644 and 0755, whatever the real mode is.
   template <typename Info>
@@ -35,7 +34,7 @@ class PathResolver {
   // `raw` must outlive `location`. `op` selects the exception for an invalid name; mutations cannot name a lock file.
   ClientResult<void> resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const;
 
-  // Whether resolve() would leave the text unchanged.
+  // True if resolve() would leave the text unchanged: it is normalized, and its last byte cannot be white space.
   static bool is_plain(std::string_view raw) {
     return PathView::is_normal(raw) && static_cast<unsigned char>(raw.back()) > 0x20 &&
            static_cast<unsigned char>(raw.back()) < 0x80;
@@ -51,10 +50,8 @@ class PathResolver {
 // Removes Unicode white space from both ends, like Rust's trim().
 std::string_view trim_path(std::string_view text);
 bool has_dot_dot(std::string_view text);
-// The exception for an attempt to change a lock file.
 ClientResult<void> reject_lock_file(PathView within);
 
-// Converts the result of an operation on `location`.
 template <typename R>
 ClientResult<typename R::value_type> to_client_result(R result, const ResolvedPath& location, ClientOp op) {
   if (!result) return std::unexpected(to_client_error(result.error(), location.plugin(), op));

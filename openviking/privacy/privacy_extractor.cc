@@ -79,8 +79,8 @@ std::u32string strip_markdown(Text text) {
     runs.emplace_back(i, end - i);
     i = end;
   }
-  std::map<size_t, size_t> nearest;  // run length -> offset of the next run of that length
-  std::vector<size_t> closing(runs.size(), 0);
+  std::map<size_t, size_t> nearest;             // run length -> offset of the next run of that length
+  std::vector<size_t> closing(runs.size(), 0);  // per run: offset of the run that closes it; 0 = none
   for (size_t i = runs.size(); i-- > 0;) {
     const auto [known, is_new] = nearest.try_emplace(runs[i].second, runs[i].first);
     if (!is_new) closing[i] = std::exchange(known->second, runs[i].first);
@@ -217,7 +217,6 @@ class CredentialFinder {
     }
   }
 
-  // Skips blanks and backslash line continuations.
   size_t skip_gap(size_t i) const {
     for (;;) {
       if (is_blank(char_at(text_, i))) {
@@ -301,7 +300,7 @@ class CredentialFinder {
     }
   }
 
-  // Tokens with a well-known prefix.
+  // Tokens with a well-known prefix, and AWS key IDs (AKIA, ASIA). "sagA" holds the first letters of all prefixes.
   void find_tokens() {
     constexpr std::array<Text, 11> kPrefixes = {U"sk-",  U"ak-",  U"ark-", U"AKLT", U"AKTP",       U"ghp_",
                                                 U"gho_", U"ghu_", U"ghs_", U"ghr_", U"github_pat_"};

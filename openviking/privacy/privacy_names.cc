@@ -40,7 +40,6 @@ constexpr std::array<std::u32string_view, 30> kSensitiveNames = {U"ak",
                                                                  U"proxyauthorization"};
 constexpr std::array<std::u32string_view, 6> kVendorPrefixes = {U"anthropic", U"aws",  U"openai",
                                                                 U"root",      U"volc", U"volcengine"};
-// A name with one of these suffixes is sensitive.
 constexpr std::array<std::u32string_view, 20> kSensitiveSuffixes = {
     U"_passwd",         U"_password",       U"_pwd",           U"_access_key",
     U"_access_token",   U"_api_key",        U"_app_secret",    U"_auth_token",

@@ -11,7 +11,6 @@
 namespace ragfs::openviking {
 
 inline bool is_space(char32_t c) { return Py_UNICODE_ISSPACE(c) != 0; }
-// A Unicode letter or digit, or an underscore.
 inline bool is_word(char32_t c) { return c == '_' || Py_UNICODE_ISALNUM(c) != 0; }
 inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }
 inline bool is_ascii_letter(char32_t c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }

@@ -1,4 +1,4 @@
-// HostMemory: copies results into memory from the host's allocator, as provider_api.h requires.
+// HostMemory: copies results into memory from the allocator of OpenViking (the host), as provider_api.h requires.
 //
 // copy_out() returns false if an allocation fails, and then leaves nothing allocated.
 // Thread-safety: immutable.

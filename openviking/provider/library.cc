@@ -14,7 +14,7 @@
 namespace ragfs::openviking {
 namespace {
 
-// The handle that the host holds. A child of fork() abandons the inherited commands and opens its own on first use.
+// The handle that OpenViking (the host) holds. A child of fork() leaks the inherited commands and opens its own.
 class Provider {
  public:
   Provider(const HostMemory& host_memory, std::string_view parameters, std::unique_ptr<Commands> commands)
@@ -177,7 +177,6 @@ int32_t mset(void* provider, const KeyValue* entries, size_t count, Buffer* erro
   });
 }
 
-// Runs a Redis command and passes the reply to `output`.
 template <typename Output>
 int32_t command(void* provider, Buffer* error, const Words& words, const Output& output) noexcept {
   return call_with_output(provider, error, [&](Commands& commands) { return commands.run(words); }, output);

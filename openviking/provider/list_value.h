@@ -17,7 +17,7 @@ class ListValue {
   ListValue() = default;
   // The items share the buffer of `bytes`. Errors: invalid_data.
   static Result<ListValue> parse(const Bytes& bytes);
-  // Encodes the list for parse().
+  // Encodes the list for parse(): each item is a native-endian uint32 length followed by its bytes.
   std::string text() const;
   bool empty() const { return items_.empty(); }
 

@@ -34,7 +34,8 @@ Result<void> reject_unused_parameters(const Config& config) {
   return {};
 }
 
-// A second embedded cache would miss the parent's invalidations, and an engine's SDK has lost its threads.
+// Such a provider is unusable after fork(): a second embedded cache would miss the parent's invalidations, and an
+// engine's SDK has lost its threads.
 bool runs_in_process(const CacheConfig& cache) {
   if (cache.provider == "mooncake") return cache.mooncake.isolation == "in_process";
   if (cache.provider == "yuanrong") return cache.yuanrong.isolation == "in_process";

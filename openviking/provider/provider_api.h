@@ -3,7 +3,7 @@
 // OpenViking defines the layout; the names are local. commands.h describes the operations. Inputs are borrowed for the
 // duration of the call. Each output buffer and array is allocated separately with the host's alloc(), with its exact
 // size and alignment; an empty one is {nullptr, 0}. After a failure, only `error` is set.
-// Thread-safety: the host calls from many threads concurrently. create() is the first call and close() the last.
+// Thread-safety: OpenViking (the host) calls from many threads. create() is the first call and close() the last.
 #pragma once
 
 #include <cstddef>

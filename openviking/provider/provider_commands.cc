@@ -12,10 +12,10 @@
 namespace ragfs::openviking {
 namespace {
 
-constexpr size_t kHeaderBytes = 9;
+constexpr size_t kHeaderBytes = 9;  // Stored::expires_at_ms (native-endian), then kIsList or kIsValue
 constexpr char kIsList = 'L';
 constexpr char kIsValue = 'V';
-// Values up to this size are preferred in the cache. They are directory versions, and each read in OpenViking needs
+// Values up to this size are evicted last. They are OpenViking's directory versions, and each of its reads needs
 // several.
 constexpr size_t kSmallBytes = 64;
 constexpr int64_t kCloseTimeoutMs = 5'000;

@@ -70,7 +70,6 @@ class ProviderCommands final : public Commands {
   static Result<std::optional<Stored>> decode(GetResult found);
   Result<std::optional<Stored>> load(const CacheKey& key) { return decode(provider_->get(key, deadline())); }
   Result<void> store(const CacheKey& key, std::string_view value, int64_t expires_at_ms, bool is_list);
-  // Applies a list command, and stores the list if it changed.
   Result<RespValue> change_list(const CacheKey& key, const Words& words);
   Result<ListValue> load_list(const CacheKey& key, int64_t& expires_at_ms);
   Result<void> store_list(const CacheKey& key, const ListValue& list, int64_t expires_at_ms);

@@ -26,7 +26,6 @@ std::unexpected<ClientError> vfs_error(const ClientError& error) {
   return fail_with("RuntimeError", "vfs: " + error.message);
 }
 
-// Returns each changed path with "added", "modified" or "deleted", sorted by path.
 std::vector<std::pair<std::string, std::string>> differences(const GitFiles& before, const GitFiles& after) {
   std::vector<std::pair<std::string, std::string>> out;
   for (const auto& [path, oid] : after) {

@@ -1,7 +1,7 @@
-// HostServer: serves one engine to one client over a socket. Values are exchanged in shared memory.
+// HostServer: serves one engine to one client over a socket. Values are exchanged in shared memory (the arena).
 //
-// Each worker thread receives a frame and executes it itself. The last idle worker also drains all queued frames, so
-// gets that arrived while every worker was busy are combined into one engine call.
+// Each worker thread receives a frame (one request; see wire.h) and executes it itself. The last idle worker also
+// drains all queued frames, so gets that arrived while every worker was busy are combined into one engine call.
 // Thread safety: call run() once. stop() may be called from any thread.
 #pragma once
 
@@ -57,14 +57,14 @@ class HostServer {
   const HostServerConfig config_;
   Plugin& plugin_;
   std::atomic<bool> stopped_{false};
-  std::atomic<uint64_t> refresh_sequence_{0};
-  Mutex incarnation_mutex_;  // orders the results of concurrent refreshes
+  std::atomic<uint64_t> refresh_sequence_{0};  // numbers the refreshes of the incarnation in starting order
+  Mutex incarnation_mutex_;                    // orders the results of concurrent refreshes
   uint64_t published_sequence_ RAGFS_GUARDED_BY(incarnation_mutex_) = 0;
   // The cached incarnation is valid while these two counters are equal.
   std::atomic<uint64_t> invalidations_{1};
   std::atomic<uint64_t> handled_invalidations_{0};
   std::atomic<uint64_t> failures_{0};
-  std::atomic<uint64_t> failures_at_last_success_{0};
+  std::atomic<uint64_t> failures_at_last_success_{0};  // differs from failures_ until a call succeeds again
   std::atomic<int64_t> refreshed_at_ns_{0};
   std::atomic<uint64_t> incarnation_{0};
 

@@ -44,7 +44,6 @@ Arena map_arena() {
   return {static_cast<char*>(memory), static_cast<uint64_t>(status.st_size)};
 }
 
-// Receives the first frame. Returns false unless it is a valid hello.
 bool read_hello(FrameHeader* header, std::string* body) {
   std::string packet(sizeof(FrameHeader) + kMaxBodyBytes, '\0');
   const ssize_t got = TEMP_FAILURE_RETRY(::recv(kSocket, packet.data(), packet.size(), 0));
@@ -85,7 +84,7 @@ int serve(const std::string& file) {
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGTERM);
-  sigaddset(&signals, SIGUSR1);
+  sigaddset(&signals, SIGUSR1);  // sent by the two threads below to end sigwait()
   ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   const Arena arena = map_arena();
   FrameHeader request;

@@ -42,7 +42,6 @@ class Plugin {
   bool call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const;
   // Returns a ragfs_engine_v1_status.
   int32_t health(Deadline deadline) const;
-  // Changes whenever acknowledged writes may have been lost.
   std::string incarnation() const;
   // Describes the calling thread's last failure, or returns "".
   std::string last_error() const;

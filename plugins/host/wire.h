@@ -67,7 +67,7 @@ struct WireResult {
 };
 static_assert(sizeof(WireResult) == 16);
 
-// The start of the reply to hello. A message follows: the plugin's name and the SDK version, or an error.
+// Starts the reply to hello; the fields are those of ragfs_engine_v1_abilities. "NAME\nSDK" or an error text follows.
 struct HelloReply {
   uint32_t wire_version = kWireVersion;
   uint32_t native_ttl = 0;

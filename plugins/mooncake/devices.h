@@ -16,7 +16,7 @@ namespace ragfs::mooncake {
 inline std::string device_problem(const std::string& protocol, const std::string& devices,
                                   const std::string& classes = "/sys/class") {
   const std::string folder = classes + (protocol == "rdma" ? "/infiniband" : "/ubcore");
-  if (protocol != "rdma" && protocol != "ub") return {};  // ubshmem is shared memory and needs no UB device
+  if (protocol != "rdma" && protocol != "ub") return {};  // ub is UnifiedBus; ubshmem needs no device
   std::error_code error;
   for (size_t from = 0; from <= devices.size();) {
     const size_t end = std::min(devices.find(',', from), devices.size());

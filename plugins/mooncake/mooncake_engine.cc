@@ -23,8 +23,8 @@
 struct ragfs_engine_v1_handle {
   mooncake_store_t store = nullptr;
   size_t replicas = 1;
-  std::string segment;
-  bool soft_pin = false;
+  std::string segment;    // preferred segment (the memory that one client contributes to the store); "" = any
+  bool soft_pin = false;  // evict preferred values last
   bool may_resurrect = false;
   void* registered = nullptr;
   std::atomic<bool> incarnation_stale{true};  // the master may have restarted and lost all objects
@@ -54,10 +54,11 @@ constexpr const char* kIncarnationKey = "ragfs:life";
 
 thread_local std::string last_failure;
 
+// The object is incomplete, leased to a reader, being copied or in use. status.h names the codes.
 bool is_busy(int64_t code) { return code == -703 || code == -706 || code == -708 || code == -714; }
 
 void set_result(Handle& handle, Item& item, int64_t code) {
-  handle.unreachable = code == -900 || code == -901;
+  handle.unreachable = code == -900 || code == -901;  // the RPC to the master, Mooncake's index server, failed
   if (handle.unreachable) handle.incarnation_stale = true;
   item.status = status_of(code);
   item.engine_code = static_cast<int32_t>(std::min<int64_t>(code, 0));
@@ -149,7 +150,7 @@ void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   last_failure.clear();
   BatchArguments arguments(items, count);
   for (size_t i = 0; i < count; ++i) arguments.sizes.push_back(items[i].capacity);
-  std::vector<int64_t> codes(count, -500);
+  std::vector<int64_t> codes(count, -500);  // a size or an error; -500 (WRITE_FAIL) maps to INTERNAL
   // For a key that appears twice in a batch, the store fills only one buffer but reports success for both.
   const bool repeated = std::set<std::string_view>(arguments.texts.begin(), arguments.texts.end()).size() < count;
   if (count == 1 || repeated) {
@@ -177,10 +178,9 @@ void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   }
 }
 
-// Removes a key, retrying while the store reports it as busy.
 int64_t remove(Handle& handle, const char* key, Clock::time_point deadline) {
   while (true) {
-    const int64_t code = mooncake_store_remove(handle.store, key, 1);
+    const int64_t code = mooncake_store_remove(handle.store, key, 1);  // 1 = force, even if the object is leased
     if (code == kNotFound) return 0;
     if (!is_busy(code) || Clock::now() + kRetryDelay / 4 > deadline) return code;
     std::this_thread::sleep_for(kRetryDelay / 4);

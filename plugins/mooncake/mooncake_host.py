@@ -4,6 +4,7 @@
 RAGFS starts it with a socket as descriptor 3 and the shared memory for values (the arena) as descriptor 4. The protocol
 is in docs/formats.md, "Engine frames". One thread at a time reads all queued frames and combines their gets into one
 call. If that thread stays in the store's client for long, another thread takes over reading.
+In Mooncake, the master is the server that indexes the objects, and a segment is memory that one client contributes.
 """
 
 import contextlib
@@ -30,11 +31,11 @@ WIRE_VERSION = 1
 MAGIC = 0x31454752
 # Indexes: 0 magic, 1 version, 2 op, 3 id, 4 incarnation, 5 timeout_ms, 6 count, 7 body_size, 8 status, 9 checksum.
 HEADER = struct.Struct("<IHHQQqIIiI")
-ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32
+ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32  # offset, size, capacity, ttl_ms, flags, key_size
 ONE_ITEM = struct.Struct("<" + ITEM)
 RESULT, RESULT_FIELDS = "iIiI", 4
 CHECKSUM = struct.Struct("<I")  # the header's last field; zero while the checksum is computed
-HELLO_REPLY = struct.Struct("<8IQ")
+HELLO_REPLY = struct.Struct("<8IQ")  # the fields of HelloReply in plugins/host/wire.h
 REPLY_BIT = 0x8000
 HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS = range(1, 9)
 MAX_PACKET = HEADER.size + (96 << 10)
@@ -55,7 +56,7 @@ INCARNATION_RETRY_S = 1.0  # between attempts to read the incarnation from an un
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
 MAX_EXPIRING = 100_000
 
-# Mooncake's error codes. Codes that are missing from STATUS map to INTERNAL.
+# Mooncake's error codes; status.h gives their names. Codes that are missing from STATUS map to INTERNAL.
 NOT_FOUND, NO_SPACE, NO_TRANSFER, BAD_PARAMETERS = -704, -200, -800, -600
 BUSY = {-703, -706, -708, -714}  # transient: the object is being copied, is leased, or is incomplete
 STATUS = {
@@ -184,8 +185,8 @@ class Store:
         self.incarnation_stale = True
         self.incarnation_hash = 0
         self.next_refresh = 0.0
-        self.expiring: list[tuple[float, str]] = []
-        self.expires: dict[str, float] = {}
+        self.expiring: list[tuple[float, str]] = []  # heap of (expiry time, key); may hold outdated times
+        self.expires: dict[str, float] = {}  # the current expiry time of each key
 
     @staticmethod
     def load():
@@ -248,7 +249,7 @@ class Store:
                 self.next_refresh = time.monotonic() + INCARNATION_RETRY_S
                 return 0
             text = self.scratch.raw[:got]
-            self.incarnation_hash = zlib.crc32(text) << 32 | zlib.adler32(text) | 1
+            self.incarnation_hash = zlib.crc32(text) << 32 | zlib.adler32(text) | 1  # never 0
             self.incarnation_stale = False
             return self.incarnation_hash
         finally:
@@ -258,7 +259,7 @@ class Store:
         codes = self.get_codes(items.keys, items.addresses, items.capacities)
         if min(codes) > 0:
             results = [OK] * (RESULT_FIELDS * len(codes))
-            results[1::RESULT_FIELDS] = codes
+            results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
             return results
         self.check_connection(codes)
         return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
@@ -387,7 +388,7 @@ class Store:
 
 
 class Server:
-    """The host's side of the protocol; the counterpart of HostChannel."""
+    """The host's side of the protocol (see HostChannel). The reader is the worker that receives frames."""
 
     def __init__(self, connection: socket.socket, arena: int, arena_bytes: int, store: Store):
         self.connection = connection
@@ -397,7 +398,7 @@ class Server:
         self.packet = memoryview(bytearray(MAX_PACKET))  # owned by the reader; allocating one per frame costs 20 us
         self.reader_lock = threading.Lock()  # held by the reader; hand_over() releases it if a call is slow
         self.call_starts: dict[int, float] = {}  # when the reader entered the store's client, by thread ID
-        self.busy = threading.Event()
+        self.busy = threading.Event()  # wakes hand_over() while a call is running
         self.ended = threading.Event()
 
     def run(self) -> bool:
@@ -441,7 +442,7 @@ class Server:
                 if not self.busy.is_set():
                     self.busy.set()
                 self.handle(frames)
-                is_reader = self.call_starts.pop(me, None) is not None
+                is_reader = self.call_starts.pop(me, None) is not None  # False if hand_over() released our lock
 
     def receive_frames(self) -> list[tuple[tuple, Items]]:
         """Waits for a frame and returns (header, items) of all queued frames. Returns [] after a disconnect."""

@@ -16,34 +16,34 @@ constexpr int64_t kBadParameters = -600;
 
 inline int32_t status_of(int64_t code) {
   if (code >= 0) return RAGFS_ENGINE_OK;
-  if (code <= -1000 && code >= -1011) return RAGFS_ENGINE_UNAVAILABLE;
+  if (code <= -1000 && code >= -1011) return RAGFS_ENGINE_UNAVAILABLE;  // high-availability errors (etcd)
   switch (code) {
     case kNotFound:
-    case -702:
-    case -703:
-    case -707:
-    case -710:
-    case -712:
-    case -1101:
-    case -1102: return RAGFS_ENGINE_MISS;
+    case -702:                             // INVALID_REPLICA
+    case -703:                             // REPLICA_IS_NOT_READY
+    case -707:                             // LEASE_EXPIRED
+    case -710:                             // REPLICA_NOT_FOUND
+    case -712:                             // REPLICA_IS_GONE
+    case -1101:                            // FILE_OPEN_FAIL
+    case -1102: return RAGFS_ENGINE_MISS;  // FILE_READ_FAIL
     case kNoSpace:
-    case -10:
-    case -1203:
-    case -1700: return RAGFS_ENGINE_FULL;
+    case -10:                              // BUFFER_OVERFLOW
+    case -1203:                            // KEYS_ULTRA_LIMIT
+    case -1700: return RAGFS_ENGINE_FULL;  // TENANT_QUOTA_EXCEEDED
     case kBadParameters:
-    case -400: return RAGFS_ENGINE_INVALID_ARGUMENT;
-    case -901:
-    case -1600: return RAGFS_ENGINE_TIMEOUT;
-    case -101:
-    case -103:
-    case -706:
-    case -708:
-    case -714:
-    case -800:
-    case -900:
-    case -1601: return RAGFS_ENGINE_UNAVAILABLE;
-    case -705: return RAGFS_ENGINE_EXISTS;
-    case -801: return RAGFS_ENGINE_INVALID_DATA;
+    case -400: return RAGFS_ENGINE_INVALID_ARGUMENT;  // INVALID_KEY
+    case -901:                                        // RPC_TIMEOUT
+    case -1600: return RAGFS_ENGINE_TIMEOUT;          // DFS_NETWORK_TIMEOUT
+    case -101:                                        // SEGMENT_NOT_FOUND
+    case -103:                                        // CLIENT_NOT_FOUND
+    case -706:                                        // OBJECT_HAS_LEASE
+    case -708:                                        // OBJECT_HAS_REPLICATION_TASK
+    case -714:                                        // OBJECT_REPLICA_BUSY
+    case -800:                                        // TRANSFER_FAIL
+    case -900:                                        // RPC_FAIL
+    case -1601: return RAGFS_ENGINE_UNAVAILABLE;      // DFS_SERVICE_UNAVAILABLE
+    case -705: return RAGFS_ENGINE_EXISTS;            // OBJECT_ALREADY_EXISTS
+    case -801: return RAGFS_ENGINE_INVALID_DATA;      // CHECKSUM_MISMATCH
     case -1012: return RAGFS_ENGINE_NOT_SUPPORTED;
     default: return RAGFS_ENGINE_INTERNAL;
   }

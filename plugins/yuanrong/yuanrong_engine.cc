@@ -255,6 +255,7 @@ void incarnation(Handle* handle, char* out, size_t out_size) {
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
+  // Finds the file of the loaded SDK from the address of one of its functions.
   Dl_info sdk{};
   const bool found = ::dladdr(reinterpret_cast<const void*>(&datasystem::KVClient::EmbeddedInstance), &sdk) != 0;
   const std::string text = version_warning(RAGFS_YUANRONG_VERSION, found ? version_of(sdk.dli_fname) : "");

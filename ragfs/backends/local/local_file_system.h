@@ -83,7 +83,6 @@ class LocalFileSystem final : public FileSystem {
   // Searches need only names and kinds, which most file systems return without a stat call per entry.
   enum class ListDetail : uint8_t { all, kinds };
   FlaggedResult<std::vector<FileInfo>> list(const Context& ctx, PathView path, ListDetail detail);
-  // An open regular file and its last known status.
   struct OpenFile {
     OwnedFd fd;
     struct stat status = {};
@@ -93,21 +92,22 @@ class LocalFileSystem final : public FileSystem {
   LocalFileSystem(const LocalConfig& config, PosixFiles& files, const Clock& clock, LocalPaths paths,
                   FileSystemTraits traits);
 
+  // A TrackedCall holds the Context of a call and collects the ResultFlags that track_flags() adds to its result.
   // --- local_file_system.cc: reads ---
   Result<struct stat> stat_path(TrackedCall& call, PathView path) const;
   // Errors: those of LocalPaths::open, is_a_directory, invalid_operation (a device, a socket).
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
   // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.
   Result<void> stat_open_file(PathView path, OpenFile& file) const;
-  // Fast path of read_file(): one pread followed by one fstat (see StableRead). Always refreshes `file.status`. Returns
-  // nullopt if the file is large or may have changed during the read. Errors: those of stat_open_file().
+  // Fast path of read_file(): one pread, then one fstat whose old ctime proves that the file did not change. Always
+  // refreshes `file.status`. Returns nullopt if the file is large or may have changed. Errors: as stat_open_file().
   std::optional<Result<FileContent>> try_read_small(PathView path, OpenFile& file) const;
   // Opens `path` for reading without updating its access time, so that cache misses behave like cache hits. The kernel
   // allows O_NOATIME only for the file's owner; other users get a normal open. Errors: those of LocalPaths::open().
   Result<OpenedPath> open_noatime(TrackedCall& call, PathView path);
   // Reads up to `size` bytes at `offset`. Errors: io, too_large (allocation failed).
   Result<Bytes> read_range(PathView path, int fd, uint64_t offset, uint64_t size) const;
-  // Returns whether `file` changed, or was being rewritten, since its status was read. Errors: io.
+  // Returns whether `file` changed, or was being rewritten in place, since its status was read. Errors: io.
   Result<bool> has_changed(PathView path, const OpenFile& file) const;
   // Blocks in-place rewrites until the lock is destroyed, and refreshes the status. Errors: would_block, io.
   Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
@@ -129,6 +129,7 @@ class LocalFileSystem final : public FileSystem {
   // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
   Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
   Result<WriteResult> rewrite_in_place(TrackedCall& call, PathView path, const Target& target, std::string_view data);
+  // The stage functions fill a temporary file, or at once rewrite the target in place. publish() renames that file.
   Result<Staged> stage(TrackedCall& call, PathView path, Target target, std::string_view data);
   Result<Staged> stage_write(TrackedCall& call, PathView path, std::string_view data, WriteFlag flag);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
@@ -193,7 +194,7 @@ class LocalFileSystem final : public FileSystem {
   const FileSystemTraits traits_;
   std::atomic<bool> use_noatime_{true};  // cleared when the kernel first rejects O_NOATIME
   mutable TempNames temp_names_;
-  StaleTempDirectories stale_temp_dirs_;
+  StaleTempDirectories stale_temp_dirs_;  // filled by listings; the next write there removes the stale files
   Syncer syncer_{files_, paths_.root_fd()};
 };
 

@@ -11,7 +11,7 @@
 
 namespace ragfs {
 
-// `display_path` is used only in error messages. Errors: those of statx(2).
+// Returns "local:DEVICE:INODE:BIRTH_NS". `display_path` is used only in error messages. Errors: those of statx(2).
 Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& display_path);
 
 struct EnclosingDirectory {

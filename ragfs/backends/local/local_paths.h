@@ -116,7 +116,6 @@ int stat_fd(PosixFiles& files, int fd, struct stat& status);
 // Errors: is_a_directory, invalid_operation (a device, a socket).
 Result<void> check_regular_file(PathView path, const struct stat& status);
 
-// The error for a PosixFiles call on `path` that returned `negated_errno`.
 inline std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
   return std::unexpected(error_from_errno(-negated_errno, path.text()));
 }

@@ -64,7 +64,7 @@ Result<void> LocalFileSystem::check_writable(PathView path, const Target& target
 Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, const Target& target) const {
   if (target.exists) {
     if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
-    if (target.status.st_nlink > 1) return nullptr;
+    if (target.status.st_nlink > 1) return nullptr;  // a rename would separate the file from its hard links
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
                                          target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
@@ -213,8 +213,8 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call,
          !needs_own_batch && batch.size() < max_batch && results.size() + batch.size() < count;) {
       any_alias = std::exchange(call.flags.aliased, false) || any_alias;
       Result<Staged> staged = stage_item(results.size() + batch.size(), directories);
-      // Through a link, an item may depend on an uncommitted one. A failure may come from the space and the descriptors
-      // that the batch holds. Such an item is staged again in a batch of its own.
+      // Two kinds of item end the batch and are staged again alone. An item reached through a link may depend on an
+      // uncommitted one. A failed item may have lacked the disk space or the descriptors that the batch holds.
       needs_own_batch = !staged || call.flags.aliased;
       if (!needs_own_batch || batch.empty()) batch.push_back(std::move(staged));
     }

@@ -28,7 +28,6 @@ Result<NamedEntry> open_parent_of_existing(const LocalPaths& paths, TrackedCall&
   return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
 }
 
-// Converts an errno of rename(2) to the error that FileSystem specifies.
 std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to) {
   switch (-negated_errno) {
     case EEXIST:

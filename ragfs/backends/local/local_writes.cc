@@ -288,7 +288,7 @@ Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_com
   struct flock lock = {};
   lock.l_type = F_WRLCK;
   lock.l_whence = SEEK_SET;
-  lock.l_len = RewriteLock::kOffset;
+  lock.l_len = RewriteLock::kOffset;  // all bytes before the one that RewriteLock locks
   const int locked = retry_interrupted([&] { return files_.try_lock(fd.get(), &lock); });
   if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
   if (locked < 0) return fail_errno(locked, path);
