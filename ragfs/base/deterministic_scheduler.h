@@ -100,8 +100,7 @@ class DeterministicScheduler {
   std::optional<int> new_thread_priority_;
   std::vector<std::unique_ptr<ThreadState>> threads_;
   ThreadState* running_ = nullptr;
-  // All threads are pinned to one CPU, which makes switches cheaper. The destructor restores the creator's affinity.
-  cpu_set_t saved_affinity_{};
+  cpu_set_t saved_affinity_{};  // restored by the destructor
 };
 
 #endif

@@ -13,7 +13,6 @@
 
 namespace ragfs {
 
-// Closes its descriptor when destroyed.
 class OwnedFd {
  public:
   OwnedFd() = default;

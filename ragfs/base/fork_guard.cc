@@ -14,13 +14,13 @@ namespace {
 constexpr int64_t kFirstForkWaitMs = 500;
 constexpr int64_t kForkWaitFactor = 4;
 
-// The threads inside a DeferFork. Both atomics are sequentially consistent: a thread that enters sees `pending`, or
-// fork() sees the thread in `deferring`.
+// Makes fork() wait for the threads inside a DeferFork. A thread increments `deferring`, then reads `pending`. fork()
+// sets `pending`, then reads `deferring`. Both are sequentially consistent, so at least one sees the other.
 struct ForkBarrier {
-  std::atomic<int> deferring{0};
-  std::atomic<bool> pending{false};
-  Mutex fork_mutex;  // one fork() at a time
-  Mutex mutex;       // held during fork()
+  std::atomic<int> deferring{0};     // number of threads inside a DeferFork
+  std::atomic<bool> pending{false};  // a fork() is waiting or running
+  Mutex fork_mutex;                  // one fork() at a time
+  Mutex mutex;                       // held during fork()
   CondVar changed;
   uint64_t round RAGFS_GUARDED_BY(mutex) = 0;  // each increment admits the threads that wait to enter
 };
@@ -31,7 +31,7 @@ struct ForkState {
   std::list<ForkGuard::Callbacks> guards;
 };
 
-constinit thread_local int defer_depth = 0;
+constinit thread_local int defer_depth = 0;  // nested DeferForks of this thread; only the outermost one counts
 
 void prepare_fork() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
 void resume_parent() RAGFS_NO_THREAD_SAFETY_ANALYSIS;

@@ -40,7 +40,7 @@ class Log {
 
   const std::unique_ptr<LogWriter> writer_;
   const bool show_level_;
-  std::atomic<int64_t> window_second_{0};
+  std::atomic<int64_t> window_second_{0};  // the monotonic second, plus 1, that lines_in_window_ counts
   std::atomic<uint32_t> lines_in_window_{0};
   std::atomic<uint64_t> suppressed_{0};
 };

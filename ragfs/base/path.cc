@@ -33,7 +33,7 @@ uint64_t slash_mask(const char* pos) noexcept {
   constexpr uint64_t kSevenBits = 0x7f7f7f7f7f7f7f7f;
   uint64_t word = 0;
   std::memcpy(&word, pos, sizeof word);
-  const uint64_t zero_where_slash = word ^ 0x2f2f2f2f2f2f2f2f;
+  const uint64_t zero_where_slash = word ^ 0x2f2f2f2f2f2f2f2f;  // 0x2f is '/'
   return ~(((zero_where_slash & kSevenBits) + kSevenBits) | zero_where_slash | kSevenBits);
 }
 static_assert(std::endian::native == std::endian::little, "slash_mask() assumes little-endian byte order");

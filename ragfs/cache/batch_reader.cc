@@ -9,11 +9,11 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kNoSlot = SIZE_MAX;
+constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the cache or was served from memory
 
 }  // namespace
 
-// The cache lookups of one batch. Each has a slot number.
+// The cache lookups of one batch. add() returns a slot, the index of its result; run() then fetches all entries.
 class BatchReader::Lookups {
  public:
   Lookups(const MountState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
@@ -33,7 +33,7 @@ class BatchReader::Lookups {
     return &*results_[slot].hit;
   }
   bool needs_revalidation(size_t slot) const { return reads_.needs_revalidation(results_[slot]); }
-  // Consumes the slot.
+  // Asks the backend for the file's version and returns the entry if it is still current. Consumes the slot.
   std::optional<CacheHit> revalidate(const Context& ctx, size_t slot) {
     return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
   }

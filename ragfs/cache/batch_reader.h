@@ -19,7 +19,6 @@ class BatchReader {
   BatchReader(MountState& mount, CacheReader& reader, ReadPath& reads, ReadExecutor& executor)
       : mount_(mount), reader_(reader), reads_(reads), executor_(executor) {}
 
-  // As in FileSystem.
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);

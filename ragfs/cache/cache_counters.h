@@ -22,36 +22,36 @@ enum class CacheCounter : uint8_t {
   negative_hit,
   bytes_from_cache,
   bytes_from_backend,
-  verify_sampled,      // hits that were compared with the backend
-  verify_mismatch,     // sampled hits that differed and were invalidated
-  prefetch_triggered,  // triggers that started a prefetch
-  prefetch_filled,     // entries that were prefetched
-  prefetch_hit,        // prefetched entries that were then read
-  prefetch_waste,      // prefetched entries that were evicted, changed or timed out unread
-  prefetch_dropped,    // tasks dropped: full queue, exhausted byte budget, or shutdown
-  prefetch_cooldown,   // triggers skipped during their cooldown
-  prefetch_throttled,  // triggers skipped because the read rate was high
-  prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
-  prefetch_failed,     // failed backend reads of prefetches
-  bypass,              // calls that skipped the cache: by policy, on request, or because it is off
-  stale_record,        // entries rejected by a path record
-  stale_generation,    // entries rejected by a subtree record
-  stale_epoch,         // entries of another epoch
-  expired,             // entries past their expiry time
-  mutation_running,    // entries rejected because a mutation was running
-  damaged,             // entries dropped because they were corrupt or belonged to another path
-  fill,                // entries stored after a miss
-  fill_superseded,     // fills skipped because a mutation came between the read and the put
-  fill_failed,         // fills that the provider did not store
-  set,                 // successful write-through puts
-  set_failed,          // failed write-through puts
-  invalidation,        // entries invalidated by mutations
-  delete_,             // deletes confirmed at the first attempt
-  delete_failed,       // failed deletes, queued for a retry
-  delete_retried,      // retries of failed deletes
-  second_erase,        // deletes repeated because an older fill was running
-  unknown_put,         // puts with an unknown outcome, which mark their key
-  subtree_generation_bump,
+  verify_sampled,           // hits that were compared with the backend
+  verify_mismatch,          // sampled hits that differed and were invalidated
+  prefetch_triggered,       // triggers (reads that predict further reads) that started a prefetch
+  prefetch_filled,          // entries that were prefetched
+  prefetch_hit,             // prefetched entries that were then read
+  prefetch_waste,           // prefetched entries that were evicted, changed or timed out unread
+  prefetch_dropped,         // tasks dropped: full queue, exhausted byte budget, or shutdown
+  prefetch_cooldown,        // triggers skipped during their cooldown
+  prefetch_throttled,       // triggers skipped because the read rate was high
+  prefetch_low_yield,       // triggers skipped because similar prefetches were rarely used
+  prefetch_failed,          // failed backend reads of prefetches
+  bypass,                   // calls that skipped the cache: by policy, on request, or because it is off
+  stale_record,             // entries rejected by a path record
+  stale_generation,         // entries rejected by a subtree record
+  stale_epoch,              // entries of another epoch
+  expired,                  // entries past their expiry time
+  mutation_running,         // entries rejected because a mutation was running
+  damaged,                  // entries dropped because they were corrupt or belonged to another path
+  fill,                     // entries stored after a miss
+  fill_superseded,          // fills skipped because a mutation came between the read and the put
+  fill_failed,              // fills that the provider did not store
+  set,                      // successful write-through puts
+  set_failed,               // failed write-through puts
+  invalidation,             // entries invalidated by mutations
+  delete_,                  // deletes confirmed at the first attempt
+  delete_failed,            // failed deletes, queued for a retry
+  delete_retried,           // retries of failed deletes
+  second_erase,             // deletes repeated because an older fill was running
+  unknown_put,              // puts with an unknown outcome, which mark their key
+  subtree_generation_bump,  // puts of a subtree's sequence number to the provider
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,          // entries whose version the backend confirmed

@@ -31,12 +31,14 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier()),
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, domain_->read_executor()),
-      // The other parts keep their pointers to the abandoned ReadAhead, but do not use them in a child.
+      // A child of fork() bypasses the cache and has no prefetch threads. The other parts keep their pointers to the
+      // abandoned ReadAhead, but do not use them there.
       fork_guard_([this] {
         if (!rule_enabled(Rule::kForkBypassesCache)) return;
         mount_.set_enabled(false);
         abandon(&read_ahead_);
       }) {
+  // While another mounted identity shares files with this one, neither gets cache hits (overlapping_roots.h).
   if (!domain_->in_child()) domain_->backends().roots().mounted(mount_.identity());
 }
 

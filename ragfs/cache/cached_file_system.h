@@ -130,7 +130,7 @@ class CachedFileSystem final : public FileSystem {
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }
 
-  // Loads the hot keys on the prefetch threads, if there are any.
+  // Loads the hot keys (the most frequently read entries) on the prefetch threads, if there are any.
   void warm_in_background();
   // Stops prefetching for this mount and waits for running tasks. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);

@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kMinAgeNs = 2'000'000'000;
+constexpr int64_t kMinAgeNs = 2'000'000'000;      // a file that changed more recently may still be changing
 constexpr int64_t kMaxClockStepNs = 500'000'000;  // largest tolerated clock step; must be well below kMinAgeNs
 
 constexpr std::array<uint32_t, 5> kLocalFileSystemTypes = {

@@ -45,7 +45,7 @@ class Syncer {
   };
   struct Directory {
     bool syncing = false;
-    std::shared_ptr<Commit> next;
+    std::shared_ptr<Commit> next;  // the fsync that waiting callers will share; nullptr if none is waiting
   };
   struct GroupCommit {
     Mutex mutex;

@@ -64,7 +64,6 @@ class TempFile {
   TempFile(const TempFile&) = delete;
   TempFile& operator=(const TempFile&) = delete;
 
-  // The descriptor, or a negated errno.
   int fd() const { return fd_.get(); }
   // Renames the file to `name`. An existing file is replaced, or gives -EEXIST if `exclusive` is set. Returns 0 or a
   // negated errno.

@@ -46,8 +46,6 @@ MemFileSystem::MemFileSystem(const MemConfig& config, const Clock& clock)
   root_->mtime_ns = clock_.wall_ns();
 }
 
-// --- helpers ---
-
 Result<MemNode*> MemFileSystem::find_file(PathView path) const {
   MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
@@ -174,8 +172,6 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
   set_content(node, std::move(changed));
   return {};
 }
-
-// --- FileSystem ---
 
 FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
   return create_node(path, /*is_dir=*/false, kDefaultFileMode);

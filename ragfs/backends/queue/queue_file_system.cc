@@ -240,7 +240,7 @@ FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*
   }
   std::vector<FileInfo> entries;
   for (const std::string_view child : children) entries.push_back(info_of(child, true, kDefaultDirMode));
-  if (!children.empty() || target.queue.empty()) return entries;
+  if (!children.empty() || target.queue.empty()) return entries;  // only a leaf queue lists control files
   if (!found) return fail(ErrorCode::not_found, fmt::format("queue not found: {}", target.queue));
   for (const Control& control : kControls) entries.push_back(info_of(control.name, false, control.mode));
   return entries;

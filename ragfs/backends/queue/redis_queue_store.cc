@@ -17,13 +17,15 @@ namespace {
 
 constexpr int64_t kTimeoutMs = 2'000;
 
-// The scripts use these keys (docs/formats.md, "Queues in Redis"):
+// The scripts use these keys, all prefixed with "{SERVICE}:ov:queue:" (docs/formats.md, "Queues in Redis"):
 //   names        set of all queue names
 //   message      the text of one message, under its ID
 //   pending      per queue: list of message IDs in delivery order
 //   processing   per queue: sorted set of the unacknowledged deliveries. A member is "ID|INSTANCE", where INSTANCE is
 //                the consumer. Its score is the time of the delivery in seconds.
 //   meta         per queue: hash of the creation and update times
+//   heartbeat    per consumer: exists while the consumer is alive
+//   leader       the consumer that requeues the messages of dead consumers
 
 // KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
 // Returns false if the queue does not exist.

@@ -68,7 +68,6 @@ class InUseLock {
     if (!locked && locked.error().sys_errno != EWOULDBLOCK) return std::unexpected(locked.error());
     return locked.has_value();
   }
-  // Takes the shared lock, unless this process has it already.
   Result<void> lock_shared() {
     if (holds_shared_) return {};
     const Result<void> locked = take(LOCK_SH);
@@ -108,6 +107,7 @@ class SqliteQueueStore final : public QueueStore {
         in_use_lock_(config.db_path + ".lock"),
         pool_({.connections = 4, .writers = 1, .embedded = true}, [config](Deadline) { return connect(config); }) {}
 
+  // Creates or migrates the tables. With `recover`, also makes stale unacknowledged messages pending again.
   Result<void> prepare(bool recover);
   InUseLock& in_use_lock() { return in_use_lock_; }
 
@@ -245,7 +245,7 @@ Result<uint64_t> SqliteQueueStore::remove(std::string_view queue) {
           connection, fmt::format("DELETE FROM {} WHERE queue_name = ? OR (queue_name > ? AND queue_name < ?)", table),
           {queue, first, end});
       if (!dropped) return std::unexpected(dropped.error());
-      removed = dropped->changed;
+      removed = dropped->changed;  // the last table has one row per queue
     }
     return removed;
   });

@@ -20,7 +20,8 @@
 
 namespace ragfs::s3 {
 
-// Object metadata set by conditional writes: the ID of this write, followed by the IDs of earlier writes, newest first.
+// Object metadata set by conditional writes: the random ID of this write, then those of earlier writes, newest first.
+// If a response is lost, the retry may fail its precondition. The IDs then show whether the first attempt succeeded.
 inline constexpr const char* kWriteIdHeader = "x-amz-meta-ragfs-write";
 
 struct ObjectMeta {

@@ -22,8 +22,8 @@ std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
   return std::nullopt;
 }
 
-// Builds the headers of a write. A conditional write gets a new `id`. If a retry fails its precondition, the ID shows
-// whether an earlier attempt succeeded. Later conditional writes preserve the ID, so it is found even after them.
+// Builds the headers of a write. For a conditional write, sets `id` to a new write ID and prepends it to the IDs of the
+// replaced object (kWriteIdHeader). The ID can thus be found even after later conditional writes.
 Pairs write_headers(const PutOptions& options, std::string& id) {
   Pairs headers;
   headers.emplace_back("content-type",
@@ -48,8 +48,6 @@ void add_conditions(const PutOptions& options, Pairs& headers) {
 }
 
 }  // namespace
-
-// --- writes ---
 
 Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const Upload& upload,
                                                     const std::string& upload_id) const {
@@ -188,13 +186,13 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
 Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
   if (!sent.response) return std::unexpected(sent.response.error());
   const S3Response& response = *sent.response;
-  if (response.status == 412) {
+  if (response.status == 412) {  // Precondition Failed
     // The precondition may have failed because an earlier attempt of this same write succeeded.
     if (response.has_unknown_attempt && !current) return std::unexpected(current.error());
     const size_t position =
         response.has_unknown_attempt && *current ? (*current)->write_ids.find(sent.id) : std::string::npos;
     if (position == std::string::npos) return std::nullopt;
-    if (position == 0) return current;
+    if (position == 0) return current;  // this write is the newest
     // This write succeeded, but the HEAD describes a later one.
     return ObjectMeta{.size = sent.meta.size, .exact = false};
   }
@@ -208,8 +206,6 @@ Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
   sent.meta.mtime_ns = parse_http_time(response.http.header("date"));
   return sent.meta;
 }
-
-// --- deletions ---
 
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
@@ -286,8 +282,6 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
               fmt::format("s3: {} of {} keys were not deleted; first failure: {}: {}: {}", failed_keys.size(),
                           objects.size(), first.key, first.code, first.message));
 }
-
-// --- copies ---
 
 S3Request Bucket::copy_request(const std::string& from, const std::string& to) const {
   S3Request request{.method = "PUT", .key = to, .body = "", .is_slow = true};

@@ -35,6 +35,7 @@ class KeyTree {
 
  private:
   ListingBuilder& directory(std::string_view key);
+  // Keys arrive in order, so a directory is complete once a later key outside it has arrived.
   bool is_complete(const std::string& directory) const {
     return complete_ || (last_key_ > directory && !last_key_.starts_with(directory));
   }

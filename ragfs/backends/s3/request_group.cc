@@ -30,7 +30,6 @@ bool is_transient(int status, const std::optional<S3Error>& error) {
          error->code == "RequestTimeout";
 }
 
-// Describes a request in error messages.
 std::string describe_request(const S3Request& request) {
   if (request.key.empty()) return request.method == "GET" ? "listing" : "deleting";
   return fmt::format("{} {}", request.method, request.key);
@@ -92,7 +91,7 @@ struct RequestGroup::PendingRequest {
   bool auth_corrected = false;
   bool in_flight = false;
   bool has_unknown_attempt = false;
-  int64_t due_ns = 0;
+  int64_t due_ns = 0;  // earliest monotonic time of the next attempt
   int64_t sent_ns = 0;
   std::optional<Result<S3Response>> result;
 };

@@ -11,7 +11,7 @@
 namespace ragfs::s3 {
 namespace {
 
-// Exceeds the time for which proxies and stores keep processing an abandoned request (typically 60 s).
+// How long a timed-out write may still take effect. Proxies and stores typically abandon a request after 60 s.
 constexpr int64_t kLateApplyMs = 120'000;
 constexpr int64_t kClockSkewWarningSeconds = 60;
 constexpr uint64_t kMaxOffset = uint64_t{1} << 62;
@@ -70,8 +70,7 @@ std::vector<std::string> S3FileSystem::warnings() const {
                       std::abs(ahead_s), ahead_s > 0 ? "behind" : "ahead of")};
 }
 
-// --- metadata ---
-
+// Listing two keys is enough: the marker sorts first, so any other key is a child.
 Result<S3FileSystem::PathState> S3FileSystem::probe_directory(const Context& ctx, PathView path) const {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
@@ -191,8 +190,6 @@ FlaggedResult<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint3
   const Result<FileInfo> info = stat(ctx, path);
   return info ? check_fixed_mode(traits_, path, mode, info->mode) : std::unexpected(info.error());
 }
-
-// --- reading ---
 
 Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);

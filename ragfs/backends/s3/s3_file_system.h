@@ -10,6 +10,7 @@
 //
 // Thread-safety: all methods may be called from any thread. Mutations of the same path are serialized within this
 // instance. Read-modify-write operations detect other writers with conditional requests.
+// Mutations pass a TrackedCall to their helpers: the Context, plus a flag that a request with an unknown outcome sets.
 #pragma once
 
 #include <functional>
@@ -100,7 +101,7 @@ class S3FileSystem final : public FileSystem {
   Result<PathState> probe_directory(const Context& ctx, PathView path) const;
   // Reads a byte range; `size == 0` reads to the end. Errors: not_found, is_a_directory.
   Result<Bucket::Content> fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const;
-  // Checks a path whose object is missing or empty. Errors: not_found, is_a_directory.
+  // For a missing or empty object: succeeds only if the path is an empty file. Errors: not_found, is_a_directory.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
   // Lists all objects whose keys start with `prefix`.
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;

@@ -11,6 +11,7 @@
 namespace ragfs::s3 {
 namespace {
 
+// A marker is the object "dir/" that represents a directory. It is empty or holds one newline.
 bool is_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
 Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
@@ -89,6 +90,7 @@ KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vec
   return listed;
 }
 
+// Returns one CopyCheck per copy. Uses two range listings, and one request for each key that they do not cover.
 std::vector<CopyCheck> check_copies(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies) {
   const KeyRange sources = list_key_range(bucket, ctx, copies, &Bucket::Copy::from);
   const KeyRange targets = list_key_range(bucket, ctx, copies, &Bucket::Copy::to);

@@ -1,4 +1,5 @@
-// S3FileSystem: tree, glob and grep. They use flat listings, which cost one request per page instead of per directory.
+// S3FileSystem: tree, glob and grep. They list all keys of the subtree without a delimiter (a flat listing) and rebuild
+// its directories in a KeyTree. That costs one request per 1,000 keys instead of one per directory.
 #include <algorithm>
 
 #include "ragfs/backends/s3/key_tree.h"

@@ -68,8 +68,6 @@ Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::ve
   return locks_.acquire(requests, ctx.deadline);
 }
 
-// --- files ---
-
 FlaggedResult<void> S3FileSystem::create(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     return drop_value(call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new)));
@@ -209,8 +207,6 @@ FlaggedResult<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathVie
     return bucket_.remove(call, *codec_.file_key(path), old->meta.etag);
   });
 }
-
-// --- directories ---
 
 FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {

@@ -1,5 +1,6 @@
 // Dialect: the SQL fragments that differ between SQLite, PostgreSQL and MariaDB. Also declares the functions that
-// create or migrate the sqlfs schema in each of them.
+// create or migrate the sqlfs schema in each of them. Every mutation takes the database-wide tree lock. Removes and
+// renames take it exclusively, so that no file is created below a directory that is being removed or moved.
 //
 // Thread-safety: the dialects are constants. The functions need exclusive use of their connection.
 #pragma once

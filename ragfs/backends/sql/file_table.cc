@@ -98,8 +98,6 @@ Result<QueryResult> FileTable::run(PathView path, std::string_view statement, st
   return run(path, statement, std::span<const Param>(params.begin(), params.size()));
 }
 
-// --- reading ---
-
 Result<std::optional<SqlEntry>> FileTable::find_one(PathView path, std::string_view lock) {
   if (!is_valid_utf8(path.text())) return std::nullopt;
   auto result = run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntryColumns, lock), {path.text()});
@@ -138,7 +136,7 @@ Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
     if (file.entry.parts == 0) return file;
     auto data = read_parts(path, file.entry, offset, size);
     if (!data) return std::unexpected(std::move(data.error()));
-    if (!*data) continue;
+    if (!*data) continue;  // replaced during the read
     file.data = std::move(**data);
     return file;
   }
@@ -234,8 +232,6 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
   }
   return listings;
 }
-
-// --- writing ---
 
 Result<void> FileTable::check_new(PathView path) const {
   if (!is_valid_utf8(path.text())) {

@@ -1,4 +1,5 @@
-// initialize_tree(): the schema setup that all three databases share.
+// initialize_tree(): the schema setup that all three databases share. The table `file_tree` has a single row with the
+// tree ID, a UUID that is part of the backend identity. The root's mode 493 is 0755.
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
@@ -8,7 +9,6 @@
 namespace ragfs {
 namespace {
 
-// Inserts a row unless it already exists.
 Result<void> ensure_row(sql::Connection& connection, std::string_view statement, const sql::Param& param) {
   const auto added = connection.run(statement, {&param, 1}, Deadline::never());
   if (!added && added.error().code != ErrorCode::already_exists) return std::unexpected(added.error());

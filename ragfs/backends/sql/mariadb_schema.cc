@@ -37,7 +37,7 @@ constexpr std::string_view kTriggers[] = {
 
 }  // namespace
 
-// InnoDB limits an index key to 3,072 bytes, hence max_path_bytes.
+// The tree lock (dialect.h) is the row of `file_tree`. max_path_bytes follows from InnoDB's 3,072-byte key limit.
 const Dialect kMariadbDialect = {
     .begin = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 LOCK IN SHARE MODE",
     .begin_exclusive = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 FOR UPDATE",

@@ -135,8 +135,6 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
   return write_result(data.size(), *entry);
 }
 
-// --- mutations ---
-
 FlaggedResult<void> SqlFileSystem::create(const Context& ctx, PathView path) {
   return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
@@ -278,8 +276,6 @@ FlaggedResult<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint
     return table.set_mode(path, mode & kModeBits);
   });
 }
-
-// --- moves ---
 
 FlaggedResult<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {

@@ -23,7 +23,7 @@ class ListingPrefetcher {
 
  private:
   Result<std::vector<FileInfo>> list(PathView dir) {
-    while (!upcoming_.empty() && upcoming_.back().view() != dir) upcoming_.pop_back();
+    while (!upcoming_.empty() && upcoming_.back().view() != dir) upcoming_.pop_back();  // drop skipped directories
     if (!fetched_.contains(dir.text())) {
       constexpr size_t kMaxDirs = 256;
       std::vector<PathView> batch = {dir};

@@ -1,7 +1,9 @@
 // The sqlfs schema for SQLite: the upstream table `files` with additional columns. Upstream names the columns in all
 // its statements, so both implementations can use one file, even concurrently:
-// - `dir` is a generated column, so rows that upstream inserts appear in listings.
+// - `dir` is `path` up to its last '/'. It is generated, so rows that upstream inserts appear in listings.
 // - `version` changes with the content. It has a random default, and a trigger renews it if an UPDATE does not.
+// - `parts` is the `owner` of a large file's rows in `file_parts`, or 0 if the content is in `data`. A trigger deletes
+//   those rows if upstream overwrites the file.
 // `data` is the last column, so that reading metadata does not load the overflow pages of a large file.
 #include <fmt/format.h>
 #include <sys/stat.h>

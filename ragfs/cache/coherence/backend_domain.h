@@ -37,20 +37,21 @@ struct BackendDomain {
         use(std::move(use_in)) {}
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
-  const PathSeeds seeds;
+  const PathSeeds seeds;         // for hashing paths to the IDs under which their records are stored
   // A salt changes the effective epoch of this identity alone. Entries are valid if they carry the epoch XOR `salt`,
-  // and are written with the epoch XOR `write_salt`. The two differ if every hit must be revalidated.
+  // and are written with the epoch XOR `write_salt`. The two differ if `use.shared` is set. Every entry then appears to
+  // be of another epoch, so it is revalidated before each use.
   const uint64_t salt;
   const uint64_t write_salt;
   std::atomic<uint32_t> overlaps{0};  // mounted identities that share files with this one; no hits unless 0
   const IdentityUse use;
-  std::atomic<uint64_t> admitted{0};  // the MutationGate generation that last admitted it
+  std::atomic<uint64_t> admitted{0};  // mutations need no new admission while this equals MutationGate's counter
   std::atomic<bool> cached{false};    // a mount started with the cache enabled
   // False if files may have changed through an overlapping identity (overlapping_roots.h).
   std::atomic<bool> saw_all_mutations{true};
   PathLockTable mutation_locks;
-  NestedRoots nested;
-  HotKeys hot;
+  NestedRoots nested;  // mounts whose root is a subdirectory of this identity
+  HotKeys hot;         // the most frequently read entries, for warming the cache
 };
 
 // The text of the path must outlive this object.
@@ -58,7 +59,7 @@ class CachePath {
  public:
   CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
 
-  // Computed on first use, because most hits do not need it.
+  // The hashed IDs of the path and its ancestors. Computed on first use, because most hits do not need them.
   const PathTrail& trail() const {
     if (!trail_) trail_.emplace(backend->seeds, path);
     return *trail_;

@@ -12,13 +12,14 @@ BackendRegistry::BackendRegistry(const KeySpace& keys, MutationTable& table, Neg
     : keys_(keys),
       seed_(resumed ? resumed->seed : random_u64()),
       resumed_salts_(resumed ? std::optional(resumed->identities) : std::nullopt),
-      roots_([&table, &negatives](const BackendDomain& backend) {
+      roots_([&table, &negatives](const BackendDomain& backend) {  // invalidates all entries of `backend`
         table.record_now(RecordPath(backend.seeds, PathView()), ObjectKind::subtree);
         negatives.clear();
       }) {}
 
-// After a warm start, entries of earlier runs still carry the current epoch. They stay valid only for the identities
-// that the previous run listed. A new salt makes all others need revalidation.
+// An entry is valid only if it carries the epoch XOR its identity's salt, so a new salt forces revalidation of all
+// earlier entries. After a warm start the epoch is unchanged, and only the identities that the previous run saved keep
+// their salt. After a cold start the epoch is new, so 0 is enough. `| 1` keeps a random salt from being 0.
 uint64_t BackendRegistry::choose_salt(uint64_t identity_hash, const IdentityUse& use) const {
   const bool revalidates = use.verify_earlier_runs && rule_enabled(Rule::kWarmVerify);
   if (resumed_salts_ && !revalidates) {

@@ -34,7 +34,7 @@ class BackendRegistry {
   std::vector<std::shared_ptr<BackendDomain>> all() const;
   OverlappingRoots& roots() { return roots_; }
 
-  // Adds the path seed, and the identities whose entries stay valid in the next run.
+  // Adds to the clean marker's state the seed of the path hashes, and the identities whose entries stay valid.
   void save(DomainState& state) const;
 
  private:

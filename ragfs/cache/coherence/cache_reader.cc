@@ -9,9 +9,10 @@
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kChecksumOneIn = 1024;
+constexpr uint32_t kChecksumOneIn = 1024;  // sampling rate of checksum verification for hits in memory
 
-// Lets later hits skip the records until a mutation gets a higher sequence number (mutation_table.h).
+// Stores in the entry's buffer (`validated_at`) the sequence number that was current before `records` were read. Later
+// hits skip the records until a mutation that may cover the entry gets a higher number.
 void mark_validated(const Bytes& object, const Observation& records) {
   if (std::atomic<uint64_t>* validated_at = object.user_data())
     validated_at->store(records.clock, std::memory_order_release);
@@ -52,8 +53,9 @@ inline Validity CacheReader::get_and_validate(const CachePath& at, const Observa
   return validate_entry(header, records, epochs_.current() ^ at.backend->salt, clock_);
 }
 
-// Most hits need no records: either none exist, or the entry was validated after the last mutation that may cover it.
-// Only an entry in memory keeps the sequence number of its last validation.
+// Most hits need no records: either none exist (`last_mutation` is 0), or the entry was validated after the last
+// mutation that may cover it. `last_mutation` is an upper bound, and exceeds every sequence number while such a
+// mutation is running. Only an entry in memory keeps `validated_at`.
 template <typename Header, typename Get>
 inline Validity CacheReader::find_valid(const CachePath& at, ObjectKind kind, uint64_t key_hash, bool in_memory,
                                         const Bytes& object, const Header& header, const Get& get) {
@@ -70,8 +72,8 @@ inline Validity CacheReader::find_valid(const CachePath& at, ObjectKind kind, ui
   return find_by_records(at, kind, object, header, get);
 }
 
-// Tries the lock-free buckets first. Unrelated paths share them, so only the exact records can reject an entry. Each
-// attempt needs its own get, because the records must be read before the entry.
+// Tries the MutationTable's lock-free hash buckets first. Unrelated paths share them, so a rejection is checked again
+// with the exact records, under their locks. Each attempt repeats the get, because records must be read before it.
 template <typename Header, typename Get>
 Validity CacheReader::find_by_records(const CachePath& at, ObjectKind kind, const Bytes& object, const Header& header,
                                       const Get& get) {
@@ -89,8 +91,8 @@ Observation CacheReader::observe(const CachePath& at, ObjectKind kind, bool exac
   return exactly ? table_.observe_exactly(at.trail(), kind) : table_.observe(at.trail(), kind);
 }
 
-// If only unrelated subtrees changed, advances the entry's validated sequence number so that later hits skip this
-// check.
+// last_mutation() counts subtree mutations anywhere. This counts only those that affect the entry's shard, the subtree
+// /ACCOUNT/KIND/NAME. If the entry is still valid, returns true and advances `validated_at` for later hits.
 bool CacheReader::skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash,
                                           std::atomic<uint64_t>& validated_at) const {
   const uint64_t sequence = table_.clock();
@@ -220,6 +222,7 @@ LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline 
     near_->count(NearCounter::hits);
     return result;
   }
+  // Register before the get, so that a concurrent mutation keeps its record until the copy has been stored.
   const std::optional<FillRegistration> registration = fills_.begin_near_copy();
   result = lookup_in_tier(in_provider);
   if (!result.hit) return result;
@@ -294,6 +297,7 @@ std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> ke
 
 bool CacheReader::is_known_absent(const CachePath& at) {
   if (negatives_.size() == 0) return false;
+  // The path may since have been created as a file or as a directory, so both of its records are checked.
   const Observation as_file = table_.observe_exactly(at.trail(), ObjectKind::file);
   const ObjectKind listing = invalidates_negative_entry(ObjectKind::listing) ? ObjectKind::listing : ObjectKind::file;
   const Observation as_listing = table_.observe_exactly(at.trail(), listing);

@@ -47,7 +47,7 @@ class CacheReader {
 
   // Looks in the near cache, then in the provider. A provider error counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
-  // One result per key. Takes one round trip, or two if records of unrelated paths share a bucket with a key.
+  // One result per key. Takes one round trip, or two if records of unrelated paths share a hash bucket with a key.
   std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
                                         NearCopy near_copy = NearCopy::no);
 
