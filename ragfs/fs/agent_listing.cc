@@ -108,7 +108,6 @@ class ListingCollector {
   std::vector<Level> levels_;
 };
 
-// Truncates `text` to at most `max_bytes`, without splitting a UTF-8 character.
 Bytes truncate_utf8(Bytes text, uint64_t max_bytes) {
   if (text.size() <= max_bytes) return text;
   constexpr int kMaxContinuations = 3;

@@ -33,8 +33,8 @@ std::set<std::string_view> children_with_mounts(PathView dir, const std::vector<
   return names;
 }
 
-// Combines one grep per mount into a single search. Translates each part's options and file names, and enforces the
-// node limit across all parts.
+// Combines several greps ("parts") into one search: one part for the root, and one for each mount below it. Translates
+// each part's options and file names, and enforces the node limit across all parts.
 class MultiMountGrep {
  public:
   MultiMountGrep(PathView root, const GrepOptions& options, const GrepSink& sink)

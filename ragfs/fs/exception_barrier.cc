@@ -28,7 +28,6 @@ auto catch_exceptions(const FileSystem& backend, PathView path, const Call& call
   }
 }
 
-// Like catch_exceptions(), for a batch call: an exception fails every item.
 template <typename Item, typename Call>
 auto catch_batch_exceptions(const FileSystem& backend, std::span<const Item> items, const Call& call)
     -> decltype(call()) {

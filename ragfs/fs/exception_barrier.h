@@ -15,7 +15,6 @@
 
 namespace ragfs {
 
-// Options for reporting slow backend calls.
 struct SlowCalls {
   int64_t threshold_ns = 0;  // calls that take at least this long are reported; 0 disables timing
   // Runs on the caller's thread after the call has returned. `error` is nullptr on success.

@@ -18,7 +18,6 @@ namespace {
 // ensure_parent_dirs() starts again if an ancestor is removed concurrently.
 constexpr int kMaxEnsureParentAttempts = 4;
 
-// Creates `dir` and its missing ancestors.
 Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
   if (dir.is_root()) return {};
   Result<FileInfo> info = fs.stat(call.ctx, dir);

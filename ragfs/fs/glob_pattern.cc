@@ -37,7 +37,7 @@ struct Token {
 
 std::string code_point_text(char32_t code) {
   std::string text;
-  if (code > kMaxCodePoint) {
+  if (code > kMaxCodePoint) {  // an invalid UTF-8 byte, as take_code_point() encodes it
     text += static_cast<char>(code - kMaxCodePoint - 1);
   } else {
     append_utf8(text, code);
@@ -211,7 +211,7 @@ class GlobCompiler {
     return next_address() - 1;
   }
   void emit_slash() { add({.op = Op::character, .code = '/'}); }
-  void emit_repeat(Op op) {
+  void emit_repeat(Op op) {  // zero or more characters that `op` accepts
     const uint32_t start = add({.op = Op::split, .target = next_address() + 1});
     add({.op = op});
     add({.op = Op::jump, .target = start});

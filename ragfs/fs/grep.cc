@@ -59,7 +59,6 @@ class Grep {
   }
 
  private:
-  // The ignore rules of one directory.
   struct DirectoryRules {
     IgnoreRules ignore;
     IgnoreRules gitignore;
@@ -165,7 +164,7 @@ class Grep {
   const GrepSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
-  SearchBudget budget_{ctx_};
+  SearchBudget budget_{ctx_};  // limits the CPU time of matching; input earns it and matching spends it
   std::optional<PathView> exclude_;
   uint64_t matches_left_ = 0;  // remaining under node_limit
   std::map<std::string, DirectoryRules, std::less<>> rules_;

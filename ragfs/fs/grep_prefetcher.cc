@@ -11,7 +11,6 @@ GrepPrefetcher::GrepPrefetcher(FileSystem& fs, const Context& ctx, std::vector<S
   for (size_t i = 0; i < files_.size(); ++i) index_by_path_.emplace(files_[i].path.text(), i);
 }
 
-// Reads the next batch ("window") of files into contents_. The window doubles with each call, up to kMaxWindowFiles.
 void GrepPrefetcher::read_window() {
   std::vector<PathView> batch;
   uint64_t bytes = 0;

@@ -21,7 +21,6 @@ std::string escape_braces(std::string_view pattern) {
   return text;
 }
 
-// Removes a trailing CR and unescaped trailing spaces.
 std::string_view trim(std::string_view line) {
   if (line.ends_with('\r')) line.remove_suffix(1);
   while (line.ends_with(' ') && !line.ends_with("\\ ")) line.remove_suffix(1);
@@ -32,7 +31,7 @@ std::string_view trim(std::string_view line) {
 
 IgnoreRules IgnoreRules::parse(std::string_view text) {
   IgnoreRules rules;
-  if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
+  if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);  // UTF-8 byte order mark
   while (!text.empty() && rules.rules_.size() < kMaxRules) {
     const size_t newline = text.find('\n');
     std::string_view line = trim(text.substr(0, newline));

@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kAsciiCodes = 128;
 constexpr uint64_t kMaxDfaBytes = 8 << 20;
 constexpr uint64_t kDfaEntryBytes = 64;  // estimated size of a map node
-constexpr uint64_t kAtomTestSteps = 32;
+constexpr uint64_t kAtomTestSteps = 32;  // SearchBudget cost of testing one character with RE2
 
 bool is_word_character(char32_t code) {
   return (code >= '0' && code <= '9') || (code >= 'A' && code <= 'Z') || (code >= 'a' && code <= 'z') || code == '_';
@@ -35,7 +35,7 @@ class InterruptibleRegex::Compiler {
  private:
   static constexpr int kMaxDepth = 100;
   static constexpr size_t kMaxEmitted = 500'000;
-  static constexpr int kMaxClassEnds = 32;
+  static constexpr int kMaxClassEnds = 32;  // number of ']' that class_length() tries
   static constexpr int kUnbounded = -1;
 
   // One instruction, or a group of alternatives; repeated `min` to `max` times.
@@ -182,8 +182,8 @@ class InterruptibleRegex::Compiler {
 
   InterruptibleRegex& out_;
   std::string_view rest_;
-  const re2::RE2 counts_{R"(\{(0|[1-9]\d{0,3})(?:(,)(0|[1-9]\d{0,3})?)?\})"};
-  const re2::RE2 escape_{R"((?s)\.|\\(?:[pPx]\{[^}]*\}|[pP].|x..|[0-7]{1,3}|.))"};
+  const re2::RE2 counts_{R"(\{(0|[1-9]\d{0,3})(?:(,)(0|[1-9]\d{0,3})?)?\})"};       // {n}, {n,} or {n,m}
+  const re2::RE2 escape_{R"((?s)\.|\\(?:[pPx]\{[^}]*\}|[pP].|x..|[0-7]{1,3}|.))"};  // "." or one escape sequence
   std::map<std::string, uint32_t> atom_numbers_;
   size_t emitted_ = 0;
   bool failed_ = false;

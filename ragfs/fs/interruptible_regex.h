@@ -63,9 +63,9 @@ class InterruptibleRegex {
   uint32_t start_ = 0;
 
   std::map<State, int32_t> state_numbers_;
-  std::vector<const State*> states_;  // by number
-  std::vector<int32_t> ascii_transitions_;
-  std::unordered_map<uint64_t, int32_t> other_transitions_;
+  std::vector<const State*> states_;                                // by number
+  std::vector<int32_t> ascii_transitions_;                          // index: state number * 128 + character
+  std::unordered_map<uint64_t, int32_t> other_transitions_;         // by (state number << 32 | code point)
   std::unordered_map<char32_t, std::vector<int8_t>> atom_results_;  // by character, then atom; -1 = not tested
   uint64_t cache_bytes_ = 0;
   std::vector<uint64_t> visited_in_;  // by instruction: the last step that reached it

@@ -77,7 +77,6 @@ class LineSearch {
   void finish();
 
   uint64_t found() const { return found_; }
-  // Returns true if the sink stopped the search.
   bool stopped() const { return stopped_; }
 
  private:

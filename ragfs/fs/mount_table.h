@@ -62,7 +62,6 @@ class MountTable final : public FileSystem {
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
-  // Sorted, without internal names.
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   // Sorted.
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;

@@ -104,7 +104,7 @@ class OperationStats {
     std::array<std::atomic<uint64_t>, kLatencyBuckets> buckets{};
   };
 
-  std::array<Stripe, kThreadSlots + 1> stripes_;
+  std::array<Stripe, kThreadSlots + 1> stripes_;  // indexed by thread_slot(); surplus threads share the last one
   std::array<Latencies, kOperationCount> latencies_;
 };
 

@@ -41,7 +41,6 @@ class SearchBudget {
     return ok();
   }
 
-  // False when the search must stop.
   bool ok() const { return !exhausted_ && !timed_out_; }
 
   // Why the search stopped at `path`: timeout, or invalid_operation with the message `if_exhausted`. Requires !ok().

@@ -9,8 +9,9 @@
 // - replace: (a) current = new; (b) heavy barrier; (c) retire the old value; (d) heavy barrier; (e) destroy the retired
 //   values that no hazard points to.
 // - unpin: (4) hazard = null; (5) if any value is retired, do (e).
-// A pinned value is never destroyed: if (3) saw v, it preceded (a), so by (b) every scan of the hazards after (c) sees
-// (2). A retired value is never leaked: by (d), either (5) sees (c) or (e) sees (4).
+// A heavy barrier acts as a memory fence in every thread, so readers need no fence of their own.
+// A pinned value is never destroyed: if (3) saw v, then (2) preceded (a). After (b), every scan in (e) sees (2).
+// A retired value is never leaked: because of (d), either the reader sees (c) in (5), or the writer sees (4) in (e).
 //
 // Thread safety: all methods may be called from any thread. A Pin must stay on the thread that created it.
 #pragma once
@@ -66,7 +67,7 @@ class StripedSnapshot {
 
   Pin pin() const {
     const size_t slot = thread_slot();
-    if (slot == kThreadSlots) return pin_with_ref_count();
+    if (slot == kThreadSlots) return pin_with_ref_count();  // this thread has no cell of its own
     for (Hazard& hazard : cells_[slot].hazards) {
       if (hazard.load(std::memory_order_relaxed) != nullptr) continue;
       Node* node = current_.load(std::memory_order_acquire);

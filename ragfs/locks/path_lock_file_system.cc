@@ -136,10 +136,11 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
   if (!guard) return std::unexpected(std::move(guard.error()));
+  // The rename also moves the lock files inside `from`. `removal` keeps their locks valid meanwhile.
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
   FlaggedResult<void> renamed = inner_->rename(ctx, from, to);
-  if (renamed) removal->renamed_to(to);
+  if (renamed) removal->renamed_to(to);  // deletes the moved lock files
   return renamed;
 }
 

@@ -36,7 +36,6 @@ constexpr size_t kMaxRecycledEntries = 16;
 struct Group;
 struct Node;
 
-// Element of an intrusive doubly linked list.
 struct Link {
   Link* prev = nullptr;
   Link* next = nullptr;
@@ -101,7 +100,6 @@ struct Group {
   Group* next_watcher = nullptr;
 };
 
-// Returns the first group of `list` if its ticket is earlier than `ticket`, otherwise nullptr.
 Group* earlier_front(const LinkList& list, uint64_t ticket) {
   return !list.empty() && list.head->group->ticket < ticket ? list.head->group : nullptr;
 }

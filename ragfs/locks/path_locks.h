@@ -6,6 +6,7 @@
 // hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
 // It then locks in the LeaseManager, unless there is no store and leases() was never called, so that no lease can
 // exist.
+// "Provider" here is the setting pathlock.provider (`memory`, `filesystem` or `cache`), not a cache provider.
 // Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
 
@@ -51,7 +52,6 @@ class PathLocks {
   // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the
   // LeaseStore.
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
-  // See LeaseManager::check_covers().
   Result<void> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
@@ -59,7 +59,6 @@ class PathLocks {
   // The result must exist while a locked path is removed or renamed. Errors: as FileLeaseStore::begin_removal().
   Result<FileLeaseStore::Removal> begin_removal(PathView path);
 
-  // See LeaseManager::stop_renewal().
   void stop_renewal();
   // Releases all leases. No Guard may exist, and no other thread may use this object.
   void shut_down();

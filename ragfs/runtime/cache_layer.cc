@@ -48,7 +48,8 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
-// Adds the identities that enclose the mount's, and the local directories to lock.
+// Adds the identities of the storage that contains the mount's (parent directories, shorter S3 prefixes), and the local
+// directories on which writer locks are taken.
 void add_location(const OpenedMount& mount, BackendUse& use) {
   const MountConfig& config = *mount.config;
   std::error_code error;
@@ -152,7 +153,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   BackendUse use = describe_backend(mount);
   const bool wants_cache = configured_ && use.cached && check_process();
   use.cached = wants_cache;
-  const auto access = process_->acquire(use);
+  const auto access = process_->acquire(use);  // takes the writer lock if the mount is to be cached
   if (!access) return std::unexpected(access.error());
   CachedMountConfig config;
   config.mount_path = path.text();
@@ -170,8 +171,9 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.policy = policy_config(config_);
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // The first mount of an identity determines whether hits are revalidated. If this mount needs revalidation and the
-  // first one did not, this mount is not cached.
+  // `shared` means that other processes write the backend, so hits must be revalidated. The first mount of an identity
+  // decides this for all: get() registers `config.use` only for a new identity. If this mount needs revalidation and
+  // the first one did not, this mount is not cached.
   const bool already_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
   cached = access->enabled && (already_shared || !access->shared);
   if (wants_cache && !access->lock_conflict.empty()) {

@@ -54,11 +54,11 @@ class Instance {
   std::vector<MountedBackend> backends() const;
   // Warnings of the backends, each prefixed with its mount path.
   std::vector<std::string> backend_warnings() const;
-  // FileSystemTraits::reads_whole of the mount that contains `path`.
+  // True if the mount that contains `path` reads the whole file even for a range, as an encrypted mount does.
   bool reads_whole(PathView path) const;
   // True for "/" and for mount points.
   bool is_mount_root(PathView path) const;
-  // FileSystemTraits::control of the mount that contains `path`.
+  // True if `path` is in a control backend.
   bool is_control(PathView path) const;
   // Errors: mount_point_exists; config, as for open() or if the storage overlaps that of another mount.
   Result<void> mount(const MountConfig& config);

@@ -55,7 +55,6 @@ class MetricsPage {
 void add_cache_metrics(MetricsPage& page, const CacheReport& report);
 // Omits operations that were never called. Latencies of fast operations are sampled.
 void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>& mounts);
-// Adds nothing if there is no s3fs mount.
 void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts);
 
 }  // namespace ragfs

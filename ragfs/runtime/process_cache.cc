@@ -251,7 +251,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
     if (!memory) return std::unexpected(memory.error());
     near = std::move(*memory);
   }
-  DomainStart start = recovery_->start(*reachable);
+  DomainStart start = recovery_->start(*reachable);  // resumes the previous epoch or begins a new one
   start.near = std::move(near);
   // Resume only the backends that are locked now. Other processes could change the others before they are mounted,
   // which would make the previous run's entries stale.

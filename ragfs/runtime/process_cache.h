@@ -4,6 +4,7 @@
 // The first client opens it with its configuration. Later clients find it in a process-wide registry and join it, so
 // they see each other's mutations. The last client to leave closes it. It exists even if the cache is disabled, because
 // the last-writer record and the writer locks belong to the namespace (docs/design.md, sections 3.6 and 3.9).
+// A client is one Instance, through its CacheLayer.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -28,7 +29,7 @@ namespace ragfs {
 struct BackendUse {
   std::string identity;                         // empty if the backend has none
   std::vector<uint64_t> enclosing;              // hashes of the identities that contain it
-  std::map<uint64_t, std::string> directories;  // LockedTree::directories
+  std::map<uint64_t, std::string> directories;  // local directories to lock, by identity hash
   bool process_local = false;                   // no other process can reach it
   bool cached = false;                          // its mount wants the cache
   bool changes_outside = false;                 // `revalidate_ms` is set: external writers are expected
@@ -49,12 +50,11 @@ class ProcessCache {
   ProcessCache(const ProcessCache&) = delete;
   ProcessCache& operator=(const ProcessCache&) = delete;
 
-  // How a backend may be cached.
   struct BackendAccess {
     bool enabled = false;
     bool shared = false;        // other processes write it, so every hit must be revalidated
     std::string lock_conflict;  // if another process holds the writer lock: an error that names it
-    std::string lock_problem;   // GrantedLock::problem
+    std::string lock_problem;   // why other writers might not see the lock; empty if they do
   };
   // Takes the writer lock of `backend`, and keeps it until the cache closes.
   // Errors: transient errors of IdentityLocks::acquire().
@@ -64,7 +64,7 @@ class ProcessCache {
   // the provider, each within a share of the deadline. Errors: those of writing the marker; those of the provider.
   Result<void> leave(Deadline deadline);
 
-  // Seeds the hot keys of `backend` from the previous run, at most once. Returns false if there are none.
+  // Seeds the hot keys (most read paths) of `backend` from the previous run, once. Returns false if there are none.
   bool restore_hot_keys(BackendDomain& backend);
 
   // False if the first client disabled the cache. Nothing is served from the cache then.

@@ -19,7 +19,6 @@ constexpr uint64_t kMaxBatchBytes = 16ULL << 20;  // total for one read_many res
 constexpr int64_t kMaxEntries = 100'000;
 constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
 
-// Parses the JSON field "paths". Errors: invalid_argument; those of checked_path().
 Result<std::vector<Path>> parse_paths(const Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return std::unexpected(body.error());
@@ -156,6 +155,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     if (const auto text = body->text(field); !text) return error_reply(text.error());
     *part = body->json().at(field).get_ref<const std::string&>();  // a view of `body`
   }
+  // As for other mutations, lock the symlink-free path against concurrent calls on open file handles.
   const Path real = real_path(services, call.context, *directory);
   const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
   if (!lock) return error_reply(lock.error());

@@ -1,4 +1,8 @@
 // Routes for files and directories: read, write, create, remove, list, stat, rename, chmod, truncate and touch.
+// Mutations lock paths in `services.handles`, the table of open file handles, so that a rename or removal cannot race
+// with a call on a handle. lock_file() is shared, lock_trees() is exclusive, and invalidate_below() makes handles
+// stale. The table needs one name per file: real_path() resolves all symlinks, real_entry_path() all but the last
+// component.
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -155,6 +159,7 @@ HttpResponse read_part(Services& services, const Call& call, const ReadRequest& 
   return response;
 }
 
+// A file of up to kMaxHashedBytes is read whole and its ETag is a content hash. A larger one is tagged by its version.
 HttpResponse read_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request) return error_reply(request.error());
@@ -172,7 +177,7 @@ HttpResponse read_file(Services& services, Call& call) {
   if (!request->stream && *span.size <= kMaxHashedBytes)
     return read_part(services, call, *request, *file, std::move(response));
   auto source = std::make_unique<FileSource>(services, call.context, request->path, span.offset, span.size);
-  source->pin(*std::move(file));
+  source->pin(*std::move(file));  // the stream fails unless the file still has this ETag
   response.source = std::move(source);
   if (!request->stream) response.source_size = span.size;
   return response;

@@ -16,8 +16,8 @@ namespace {
 constexpr int64_t kAllFlags =
     kOpenWriteOnly | kOpenReadWrite | kOpenAppend | kOpenCreate | kOpenExclusive | kOpenTruncate;
 constexpr int64_t kDefaultReadBytes = 4096;
-constexpr uint64_t kMaxReadBytes = 1 << 20;  // larger reads are streamed
-constexpr int64_t kDefaultLeaseSeconds = 60;
+constexpr uint64_t kMaxReadBytes = 1 << 20;   // larger reads are streamed
+constexpr int64_t kDefaultLeaseSeconds = 60;  // a handle expires if it is unused for its lease; not a path lock
 constexpr int64_t kMaxLeaseSeconds = 86'400;
 
 Json handle_json(const HandleInfo& info) {
@@ -38,8 +38,8 @@ Result<int64_t> parse_handle_id(const Call& call) {
   return id;
 }
 
-// pyagfs sends the mode in decimal (420 for 0644), and other clients in octal. A number is octal if it starts with 0,
-// is too large for decimal permission bits, or is one of the common read-only modes.
+// pyagfs, the Python client of AGFS, sends the mode in decimal (420 for 0644), and other clients in octal. A number is
+// octal if it starts with 0, is too large for decimal permission bits, or is one of the common read-only modes.
 Result<uint32_t> open_mode(const Call& call) {
   constexpr int64_t kMaxPermissions = 0777;
   const std::string* text = call.target.parameter("mode");
@@ -119,6 +119,7 @@ HttpResponse open_handle(Services& services, Call& call) {
   return json_reply(handle_json(*info));
 }
 
+// Locks the handle for one call. The result's destructor saves `info.position` and renews the lease.
 Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
   const auto id = parse_handle_id(call);
   if (!id) return std::unexpected(id.error());
@@ -190,8 +191,8 @@ HttpResponse seek_handle(Services& services, Call& call) {
   auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   uint64_t base = 0;
-  if (whence->value_or(0) == 1) base = use->info.position;
-  if (whence->value_or(0) == 2) {
+  if (whence->value_or(0) == 1) base = use->info.position;  // SEEK_CUR
+  if (whence->value_or(0) == 2) {                           // SEEK_END
     const auto info = services.fs().stat(call.context, use->info.path);
     if (!info) return error_reply(info.error());
     base = info->size;

@@ -89,7 +89,7 @@ HttpResponse mount(Services& services, Call& call) {
   if (!lock) return error_reply(lock.error());
   const auto done = services.instance.mount(*parsed);
   if (!done) return error_reply(done.error());
-  services.handles.invalidate_below(*path);  // the new mount hides the files that were there
+  services.handles.invalidate_below(*path);  // open handles become stale: the new mount hides their files
   return message_reply("plugin mounted");
 }
 

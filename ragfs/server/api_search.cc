@@ -171,7 +171,6 @@ HttpResponse tree(Services& services, Call& call) {
   return json_reply({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}});
 }
 
-// Computes an MD5 or XXH3 hash incrementally.
 class Digest {
  public:
   explicit Digest(bool md5) : md5_(md5), context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {

@@ -150,7 +150,6 @@ HttpResponse cache_new_epoch(Services& services, Call& call) {
   return done ? message_reply("started a new epoch") : error_reply(done.error());
 }
 
-// Resumes caching after another writer was detected.
 HttpResponse cache_rejoin(Services& services, Call& call) {
   const auto done = services.instance.rejoin_cache(call.context.deadline);
   return done ? message_reply("rejoined") : error_reply(done.error());

@@ -24,8 +24,8 @@ constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
 constexpr int64_t kMinBytesPerSecond = 4 << 10;
-constexpr uint64_t kProgressBytes = 1 << 20;  // see ConnectionTable::Entry::waiting_since_ns
-constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;
+constexpr uint64_t kProgressBytes = 1 << 20;              // eviction measures a transfer's wait from its last such step
+constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;  // larger responses count towards the body memory
 // A scan is cancelled after this time if its client has disconnected. The delay is for clients that only shut down
 // their sending side, which looks the same.
 constexpr int64_t kOrphanedScanNs = 1'000'000'000;

@@ -3,6 +3,9 @@
 // It reads a request, runs its handler (on a worker if the handler may block) and sends the response. The next part of
 // a streamed response is produced only after the previous part has been sent. A slow client therefore occupies its
 // connection and one part, but never a worker. Every wait for the client has a deadline, which Loop enforces.
+// A Loop is an event loop thread that calls check() periodically. ConnectionTable limits the connections and the memory
+// of all message bodies, and evicts waiting connections at a limit. `entry_` is this connection's state in it. An
+// Admission is the result of routing and authorizing a request. A scan is a request that reads a whole tree or file.
 // Thread-safety: not synchronized; used only on the thread of its Loop.
 #pragma once
 

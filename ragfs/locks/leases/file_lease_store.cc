@@ -62,8 +62,8 @@ namespace {
 
 constexpr size_t kFilesPerRenewalThread = 8;
 
-// For a lease, a failure to create the lock file is reported with upstream's message. For an automatic lock, the
-// backend's error is returned, because the mutation would have failed with the same error.
+// For a lease, a failure to create the lock file is reported with upstream's message. For the automatic lock of one
+// mutation (no lock_path), the backend's error is returned, because the mutation would have failed with it too.
 Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
   if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
   if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
@@ -167,7 +167,7 @@ Result<std::optional<LockConflict>> FileLeaseStore::acquire(const Requests& requ
   for (size_t i = 0; i < requests.size() && is_free(); ++i) {
     outcome = create_files(requests[i], owner, created, acquired[i]);
   }
-  if (is_free()) outcome = find_conflict(created, owner);
+  if (is_free()) outcome = find_conflict(created, owner);  // the second search: finds a racing process
   if (!is_free()) {
     for (const References& references : acquired) {
       for (const Reference& reference : references) detach(reference, /*parked=*/false);
@@ -290,7 +290,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     if (!*guarded) forget(file);
   }
   if (file.invalid) return false;
-  if (file.removals > 0) return true;
+  if (file.removals > 0) return true;  // a write could recreate the file; ~Removal() rewrites it
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
   const int64_t previous_ns = file.stored.time_ns;
   // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
@@ -305,7 +305,8 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     if (!held || (*held && file.displaced)) return held;
     had_gap = true;
   }
-  // Upstream can take a conflicting lock without removing a stale token, and it does not see the guard of an ancestor.
+  // Another process may have taken a conflicting lock during the gap, so search again. Upstream can do so without
+  // removing our stale token, and it does not see the guard of an ancestor.
   if (*held && had_gap) {
     const auto found = io_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
     held = found && !*found;

@@ -4,6 +4,8 @@
 // Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
 // for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
 // other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
+// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. A
+// parked lock has been handed off and waits for a process to adopt (take over) its token; see lease_store.h.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -125,7 +127,7 @@ class FileLeaseStore final : public LeaseStore {
   CondVar idle_;  // a File is no longer busy
   // Both are bounded by the locks that LeaseManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
-  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);
+  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
 };
 
 }  // namespace ragfs

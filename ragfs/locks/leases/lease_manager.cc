@@ -28,7 +28,6 @@ std::string reported_lock_path(const std::string& lock_path, std::string_view pa
   return tree ? directory_lock_path(path) : sidecar_lock_path(path);
 }
 
-// Returns a reference without an ownership_ref.
 LeaseRef borrowed_ref(std::string_view lease_ref, const std::string& owner, const std::vector<LockRequest>& requests) {
   LeaseRef ref{.lease_ref = std::string(lease_ref), .owner_id = owner, .covered = requests};
   for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);

@@ -32,9 +32,9 @@ class LeaseStore;
 
 // Identifies a lease to its holder.
 struct LeaseRef {
-  std::string lease_ref;
+  std::string lease_ref;  // ID of the lease; enough to run operations under it
   std::string owner_id;
-  std::string ownership_ref;  // "" in a borrowed reference and in a handoff
+  std::string ownership_ref;  // secret needed to release, refresh or hand off; "" if borrowed and in a handoff
   std::vector<std::string> lock_paths;
   std::vector<LockRequest> covered;
 };
@@ -134,7 +134,7 @@ class LeaseManager {
     std::string owner_id;
     std::string ownership_ref;
     std::vector<LockRequest> requests;
-    bool parked = false;
+    bool parked = false;  // handed off and not yet adopted
     bool adopted = false;
     // False while the lease is parked and only its tokens exclude other owners: another process may have released it.
     bool in_table = true;

@@ -35,7 +35,6 @@ class LeaseStore {
   virtual void release(const Requests& requests, const std::string& owner) = 0;
   // Whether an exact lock of `path` would conflict with a token.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
-  // Number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
 
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
@@ -48,7 +47,8 @@ class LeaseStore {
   // False if a token is known to be lost. Does no I/O.
   virtual bool holds(const Requests& requests, const std::string& owner) const = 0;
 
-  // Offers the tokens for adoption. They are renewed until another process adopts them; holds() is false afterwards.
+  // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lease. They are renewed
+  // until another process adopts them; holds() is false afterwards.
   // Returns true if every lock is represented by a token, which then excludes the other owners in this process too.
   virtual bool park(const Requests& requests, const std::string& owner) = 0;
   // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().

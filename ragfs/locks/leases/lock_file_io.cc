@@ -169,8 +169,8 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
 
 Result<std::optional<LockConflict>> LockFileIo::find_conflict(const std::string& path, bool tree,
                                                               std::string_view owner, StaleTokens stale) {
-  // The file inside a directory is read before the one beside it. A lock moves in that direction when its directory is
-  // removed, so the search cannot miss both.
+  // A directory's lock file is inside it. Before the directory is removed, the holder creates a second file beside it
+  // (the sidecar). The inner file is read first: if it is already gone, the sidecar exists, so the lock is not missed.
   std::vector<Candidate> candidates;
   for (PathView at = PathView::from_normal(path);; at = at.parent()) {
     const bool is_ancestor = at.text() != path;

@@ -2,6 +2,7 @@
 //
 // Lock files are accessed directly in the backend, below the cache and the encryption. All paths are absolute paths of
 // the mount table. The object does not remember which locks are held (FileLeaseStore does).
+// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

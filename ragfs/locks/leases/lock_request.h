@@ -11,10 +11,9 @@
 
 namespace ragfs {
 
-// Path and kind of one requested lock.
 struct LockRequest {
   std::string path;
-  bool tree = false;
+  bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
   std::string lock_path;     // name of the lock file; "" for an automatic lock, whose file is chosen on demand
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
@@ -25,7 +24,8 @@ struct LockConflict {
   bool tree = false;
 };
 
-// Identifies a lease that is to be adopted. Comes from the caller, so every field must be verified.
+// Identifies a lease that its holder has handed off, so that another thread or process can take it over ("adopt" it).
+// Comes from the caller, so every field must be verified.
 struct LockHandoff {
   std::string lease_ref;  // "" in handoffs of old OpenViking versions
   std::string owner_id;

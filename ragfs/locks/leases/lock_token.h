@@ -19,12 +19,12 @@ struct LockToken {
   std::string_view owner_id() const { return std::string_view(owner).substr(0, owner.find('~')); }
 };
 
-std::string lock_token_text(const LockToken& token);
+std::string lock_token_text(const LockToken& token);  // "OWNER:TIME_NS:T" for a tree lock, else "OWNER:TIME_NS:E"
 // Errors: internal `invalid lock token: ...`.
 Result<LockToken> parse_lock_token(std::string_view text);
 
-// Returns a new unique suffix. An adopter appends it to the owner of a token, so that no other process can adopt,
-// renew or release that token.
+// Returns "~" and 16 random hex digits. A process that takes over ("adopts") a handed-off lease appends it to the owner
+// of each token, so that no other process can adopt, renew or release that token.
 std::string adopter_suffix();
 
 }  // namespace ragfs

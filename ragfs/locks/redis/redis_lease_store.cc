@@ -307,7 +307,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
   for (size_t i = 0; i < batch.size(); ++i) {
     const auto& [path, owner] = batch[i];
     std::string token = results->items[2 * i].text.str();
-    // Upstream can take a conflicting lock without removing a stale token.
+    // The token was stale before this renewal. Upstream may have taken a conflicting lock without removing it.
     if (results->items[2 * i + 1].integer == 1) {
       if (const auto found = run_acquire({{path, trees[i], {}}}, owner, "check"); !found || *found) {
         (void)drop({path}, owner, 0);
@@ -323,7 +323,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
       const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
       if (time_of(token) > time_of(held->token)) held->token = std::move(token);
     } else if (held->renewed_ns <= start_ns && (expected[i].empty() || expected[i] == held->token)) {
-      held_.erase(path);  // otherwise another thread changed it meanwhile
+      held_.erase(path);  // the token is lost, and no other thread has changed it meanwhile
     }
   }
   return {};

@@ -4,6 +4,7 @@
 // one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One script acquires
 // a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/` or `/local` would
 // span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the token expires.
+// A parked token waits for another process to adopt (take over) its lease. The adopter appends `~ID` to the owner.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -47,7 +48,7 @@ class RedisLeaseStore final : public LeaseStore {
   struct Held {
     std::string owner;
     uint32_t count = 0;
-    bool tree = false;
+    bool tree = false;       // kind T, which locks the subtree; otherwise kind E (exact)
     int64_t renewed_ns = 0;  // wall clock before the last successful renewal
     uint32_t parked = 0;     // the part of `count` that waits for adoption
     std::string token;       // as last written; "" = unknown
@@ -61,7 +62,7 @@ class RedisLeaseStore final : public LeaseStore {
     std::string owner;
     int64_t since_ns = 0;
   };
-  std::string key_of(std::string_view path) const;
+  std::string key_of(std::string_view path) const;  // "{SERVICE}:ov:pathlock:SCOPE:tokens"
   // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);

@@ -26,7 +26,6 @@ class DisabledProvider final : public CacheProvider {
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
-  // Always succeeds.
   Result<void> health(Deadline deadline) override;
   // Constant, because this provider has no writes to lose.
   std::string incarnation() const override { return "disabled"; }

@@ -105,7 +105,7 @@ Result<void> EmbeddedProvider::put(const CacheKey& key, const ValueParts& value,
     const auto guard = begin_change(key, deadline);
     stored = memory_->put(item_for(key, value, options));
   }
-  if (stored && second_ != nullptr) second_->after_put(key.text(), key.hash());
+  if (stored && second_ != nullptr) second_->after_put(key.text(), key.hash());  // offloads if offload_on_put is set
   return stored;
 }
 
@@ -178,7 +178,7 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   };
   const PurgeGuard purge_guard{purging_};
   std::optional<SecondTier::ScanGuard> scan_guard;
-  if (second_ != nullptr) scan_guard.emplace(*second_);
+  if (second_ != nullptr) scan_guard.emplace(*second_);  // blocks transfers between memory and disk
   auto in_memory = memory_->erase_if(predicate, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;

@@ -62,6 +62,7 @@ class EmbeddedProvider final : public CacheProvider {
   EmbeddedProvider(std::unique_ptr<SecondTier> second, std::unique_ptr<MemoryTier> memory, const Clock& clock);
   MemoryTier::Item item_for(const CacheKey& key, const ValueParts& value, const PutOptions& options) const;
 
+  // Deletes the key from disk. Until the guard is destroyed, the key cannot move between memory and disk.
   std::optional<SecondTier::ChangeGuard> begin_change(const CacheKey& key, Deadline deadline);
 
   const std::unique_ptr<SecondTier> second_;  // may be null; must outlive memory_, which evicts into it

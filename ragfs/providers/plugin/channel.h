@@ -1,6 +1,7 @@
 // Channel: the transport to an engine, which runs either in a host process or in this process.
 //
-// A channel moves keys and bytes; the provider adds and checks value tags.
+// A channel moves keys and bytes; the provider adds and checks integrity tags (value_tag.h). put_if_absent_tx stores
+// all its items atomically if none of the keys exists. The arena is the memory that is shared with a host.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -75,7 +76,7 @@ class EngineIncarnation {
   std::atomic<uint64_t> current_{0};  // the latest hash; 0 = none yet
   mutable Mutex mutex_;
   std::vector<uint64_t> seen_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;  // random after each host exit, so that text() changes
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
   CallbackSlot listener_;
 };

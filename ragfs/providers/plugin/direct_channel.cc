@@ -135,7 +135,7 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
     items[i].engine_code = calls[i].engine_code;
     items[i].size = calls[i].size;
     if (op != Op::get || calls[i].status != RAGFS_ENGINE_OK) continue;
-    const bool mostly_used = calls[i].size * 2 > calls[i].capacity;
+    const bool mostly_used = calls[i].size * 2 > calls[i].capacity;  // otherwise copy, to free the large buffer
     items[i].value =
         mostly_used ? std::move(buffers[i]).take(calls[i].size) : Bytes::copy({buffers[i].data(), calls[i].size});
   }
@@ -148,7 +148,7 @@ Result<void> DirectChannel::health(Deadline deadline) {
   const CallGuard guard(*shared_);
   if (guard.plugin() == nullptr) return fail(ErrorCode::unavailable, guard.error());
   const int32_t status = guard.plugin()->health(deadline);
-  refresh_incarnation(true);
+  refresh_incarnation(true);  // `true` forces the query
   if (status == RAGFS_ENGINE_OK) return {};
   return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable,
               guard.plugin()->last_error());
@@ -169,7 +169,7 @@ Result<void> DirectChannel::wait_for_start(Deadline deadline) {
       return std::unexpected(*shared_->last_failure);
     }
   }
-  refresh_incarnation(true);
+  refresh_incarnation(true);  // `true` forces the query
   return {};
 }
 

@@ -15,11 +15,11 @@ namespace ragfs::engine {
 
 // The features and limits of an engine; see ragfs_engine_v1_abilities.
 struct Abilities {
-  bool native_ttl = false;
-  bool whole_values = false;
-  bool may_resurrect = false;
+  bool native_ttl = false;     // the engine enforces TTLs
+  bool whole_values = false;   // a get during a put never returns a mixture of both values
+  bool may_resurrect = false;  // an erased or overwritten value can reappear
   bool outlives_process = true;
-  uint32_t atomic_put = 0;
+  uint32_t atomic_put = 0;  // maximum items in an atomic put; 0 = not supported
   uint32_t max_batch_keys = 64;
   uint64_t max_value_bytes = UINT64_MAX;
 };
@@ -29,9 +29,9 @@ struct EngineConfig {
   std::vector<std::string> command;  // starts the host; it gets the socket as descriptor 3 and the arena as 4
   std::string plugin;                // path of the plugin, if in_process
   bool in_process = false;
-  std::vector<std::string> options;  // "name=value" options for the engine
-  std::string key_prefix;            // keys become "prefix:key"; "" = no prefix
-  uint64_t arena_bytes = 64ULL << 20;
+  std::vector<std::string> options;    // "name=value" options for the engine
+  std::string key_prefix;              // keys become "prefix:key"; "" = no prefix
+  uint64_t arena_bytes = 64ULL << 20;  // size of the arena: the memory shared with the host for values
   uint64_t max_value_bytes = 8ULL << 20;
   int64_t connect_timeout_ms = 10'000;  // for a host to start and connect to its engine
   int64_t start_wait_ms = 2'000;        // how long create() waits for the first connection

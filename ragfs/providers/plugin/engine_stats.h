@@ -37,7 +37,6 @@ class EngineStats {
  public:
   void add(Event event, uint64_t by = 1) { events_[static_cast<size_t>(event)].fetch_add(by, kRelaxed); }
   uint64_t read(Event event) const { return events_[static_cast<size_t>(event)].load(kRelaxed); }
-  // Counts the result for one key.
   void add_status(int32_t status) {
     const auto at = static_cast<size_t>(status);
     statuses_[at < statuses_.size() ? at : statuses_.size() - 1].fetch_add(1, kRelaxed);

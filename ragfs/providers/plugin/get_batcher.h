@@ -37,7 +37,6 @@ class GetBatcher {
     size_t waiters = 0;  // guarded by GetBatcher::mutex_ until the batch is sent
   };
   std::shared_ptr<Batch> join(const ChannelItem& item, Deadline deadline, size_t* index);
-  // Sends the waiting batch, unless too many are in flight.
   void send_waiting_batch();
   // Called by each caller that stops waiting for `batch`. The first one frees its slot for the next batch.
   void finish(Batch& batch);

@@ -16,7 +16,7 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr size_t kTrailerBytes = 8;
+constexpr size_t kTrailerBytes = 8;           // the key hash at the end of each stored value
 constexpr size_t kArgumentOverheadBytes = 8;  // "$123\r\n" and "\r\n"
 constexpr uint32_t kMaxAtomicItems = 8;
 constexpr size_t kMaxValueBytes = (512U << 20) - 1024;  // just below the Redis limit for a string
@@ -50,7 +50,6 @@ ProviderCapabilities capabilities_of(const RedisConfig& config) {
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
 }
 
-// Rejects invalid puts without contacting the server.
 Result<void> validate_put(const CacheKey& key, const ValueParts& value) {
   if (key.text().empty()) return fail(ErrorCode::invalid_argument, "a cache key must not be empty");
   if (value.size() <= kMaxValueBytes) return {};

@@ -55,7 +55,7 @@ class RedisProvider final : public CacheProvider {
   explicit RedisProvider(RedisConfig config, std::shared_ptr<const TlsContext> tls);
 
   std::string redis_key(const CacheKey& key) const;
-  uint16_t slot_of(const CacheKey& key) const;
+  uint16_t slot_of(const CacheKey& key) const;  // the Redis Cluster hash slot; 0 outside a cluster
   void append_get(std::string& out, const CacheKey& key) const;
   void append_set(std::string& out, const CacheKey& key, const ValueParts& value, const PutOptions& options) const;
   void append_del(std::string& out, const CacheKey& key) const;
@@ -65,7 +65,6 @@ class RedisProvider final : public CacheProvider {
   std::string write_suffix(std::string_view token) const;
   size_t write_suffix_replies() const;
   Result<void> check_write_suffix(std::string_view token, std::span<const RespValue> replies);
-  // Checks the reply to WAIT or WAITAOF.
   Result<void> check_wait(const RespValue& wait_reply) const;
   std::string next_token();
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
