@@ -82,12 +82,11 @@ int BucketFiles::remove_strays() {
   std::vector<uint32_t> remaining;
   int result = 0;
   for (const uint32_t id : strays) {
-    const int unlinked = io_.unlink(bucket_meta_name(id));
+    int unlinked = io_.unlink(bucket_meta_name(id));
+    if (unlinked == 0 || unlinked == -ENOENT) unlinked = io_.unlink(bucket_data_name(id));
     if (unlinked < 0 && unlinked != -ENOENT) {
       result = unlinked;
       remaining.push_back(id);
-    } else {
-      io_.unlink(bucket_data_name(id));
     }
   }
   if (result == 0) result = io_.fsync_directory();

@@ -112,5 +112,17 @@ TEST_F(DiskPurge, TimeoutAndUnlinkFailureAreErrors) {
   EXPECT_FALSE(on_disk("their secret"));
 }
 
+TEST_F(DiskPurge, FailsWhileADataFileCannotBeUnlinked) {
+  start();
+  ASSERT_TRUE(write({record("file:t:a:1", "their secret")}));
+  files_.add(FaultyFiles::Fault("unlinkat", EACCES).on(".data").times(-1));
+  EXPECT_FALSE(purge());
+  EXPECT_FALSE(purge()) << "the file is remembered";
+  EXPECT_TRUE(on_disk("their secret"));
+  files_.clear();
+  EXPECT_TRUE(purge());
+  EXPECT_FALSE(on_disk("their secret"));
+}
+
 }  // namespace
 }  // namespace ragfs

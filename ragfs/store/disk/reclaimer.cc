@@ -168,25 +168,30 @@ bool Reclaimer::evict_oldest() {
 }
 
 // The meta file is durably deleted before the index entries. While a restart could still recover a record, erase()
-// therefore finds it in the index and logs a tombstone. The data file is harmless without its meta file.
+// therefore finds it in the index and logs a tombstone. A data file alone is never recovered, but a purge must
+// not succeed while it remains, so it too makes the bucket a stray.
 void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
-  int result = io_.unlink(bucket_meta_name(bucket.id));
-  if (result == -ENOENT) result = 0;
-  if (result == 0) result = io_.fsync_directory();
-  if (result < 0) {
+  const auto keep_as_stray = [&](int error) {
     files_.add_stray(bucket.id);
     if (status_.usable()) {
       store_log(events_.log, fmt::format("action=disk_evict_failed dir={} bucket={:08x} errno={}", config_.directory,
-                                         bucket.id, errno_name(-result)));
+                                         bucket.id, errno_name(-error)));
     }
-  }
+  };
+  int result = io_.unlink(bucket_meta_name(bucket.id));
+  if (result == -ENOENT) result = 0;
+  if (result == 0) result = io_.fsync_directory();
+  if (result < 0) keep_as_stray(result);
   RAGFS_PAUSE_POINT("disk.evict_unlink");
   uint64_t dropped = 0;
   if (meta != nullptr) {
     for (const MetaEntry& entry : meta->entries) dropped += index_.drop(entry.hash, bucket.id) ? 1 : 0;
   }
   counters_.add(DiskCounter::records_evicted, dropped);
-  if (result == 0) io_.unlink(bucket_data_name(bucket.id));
+  if (result == 0) {
+    result = io_.unlink(bucket_data_name(bucket.id));
+    if (result < 0 && result != -ENOENT) keep_as_stray(result);
+  }
   buckets_.remove(bucket.id);
   counters_.add(DiskCounter::buckets_evicted);
 }
