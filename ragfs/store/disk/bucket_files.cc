@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <cerrno>
 
 #include "ragfs/store/disk/bucket_set.h"
@@ -48,21 +47,23 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
 void BucketFiles::add_quarantined(std::string name, uint64_t bytes) {
   quarantined_bytes_.fetch_add(bytes);
   const MutexLock lock(mutex_);
-  quarantined_.push_back(std::move(name));
+  quarantined_.emplace_back(std::move(name), bytes);
 }
 
 bool BucketFiles::remove_one_quarantined() {
-  std::string name;
+  std::pair<std::string, uint64_t> file;
   {
     const MutexLock lock(mutex_);
     if (quarantined_.empty()) return false;
-    name = quarantined_.back();
+    file = std::move(quarantined_.back());
     quarantined_.pop_back();
   }
-  uint64_t bytes = 0;
-  if (io_.size_of(name, bytes) == 0 && io_.unlink(name) == 0) {
-    quarantined_bytes_.fetch_sub(std::min(bytes, quarantined_bytes_.load()));
+  if (const int result = io_.unlink(file.first); result < 0 && result != -ENOENT) {
+    const MutexLock lock(mutex_);
+    quarantined_.insert(quarantined_.begin(), std::move(file));  // the other files are tried first
+    return false;
   }
+  quarantined_bytes_.fetch_sub(file.second);
   return true;
 }
 

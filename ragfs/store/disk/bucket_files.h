@@ -41,7 +41,7 @@ class BucketFiles {
   // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name.
   bool quarantine(uint32_t id, std::string_view reason);
   void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
-  // Tries to delete one quarantined file. Returns false if there is none.
+  // Tries to delete one quarantined file. Returns false if there is none, or if it remains for a later attempt.
   bool remove_one_quarantined();
   uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }
 
@@ -58,7 +58,7 @@ class BucketFiles {
   DiskCounters& counters_;
 
   Mutex mutex_;
-  std::vector<std::string> quarantined_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);  // name, counted bytes
   std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
   std::atomic<uint64_t> quarantined_bytes_{0};
   std::atomic<bool> has_strays_{false};  // written under mutex_

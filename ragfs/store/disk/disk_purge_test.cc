@@ -124,5 +124,24 @@ TEST_F(DiskPurge, FailsWhileADataFileCannotBeUnlinked) {
   EXPECT_FALSE(on_disk("their secret"));
 }
 
+TEST_F(DiskPurge, IgnoresAQuarantinedFileThatWasMovedAway) {
+  start();
+  std::ofstream(directory_ + "/00000007.data.bad") << "their secret";
+  restart();
+  ASSERT_TRUE(std::filesystem::remove(directory_ + "/00000007.data.bad"));
+  EXPECT_TRUE(purge());
+}
+
+TEST_F(DiskPurge, RetriesAQuarantinedFileThatCouldNotBeUnlinked) {
+  start();
+  std::ofstream(directory_ + "/00000007.data.bad") << "their secret";
+  restart();
+  files_.add(FaultyFiles::Fault("unlinkat", EACCES).on(".bad").times(-1));
+  EXPECT_FALSE(purge());
+  files_.clear();
+  EXPECT_TRUE(purge());
+  EXPECT_FALSE(on_disk("their secret"));
+}
+
 }  // namespace
 }  // namespace ragfs
