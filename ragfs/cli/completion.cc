@@ -84,7 +84,7 @@ _ragfs() {{
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "${{COMP_WORDS[i]}}" in
       -c | --config | --root) where+=("${{COMP_WORDS[i]}}" "${{COMP_WORDS[i+1]}}"); ((i++)) ;;
-      --timeout) ((i++)) ;;
+      --timeout | --durability) ((i++)) ;;
       -*) ;;
       *)
         if [ -n "$command" ] && [ -z "$sub" ]; then sub="${{COMP_WORDS[i]}}"; fi

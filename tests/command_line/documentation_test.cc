@@ -229,6 +229,7 @@ TEST_F(Completion, CompletesCommandsOptionsAndPaths) {
     }
   }
   EXPECT_TRUE(completions("ragfs --ro").contains("--root"));
+  EXPECT_EQ(completions("ragfs --durability none "), first);
   EXPECT_TRUE(completions("ragfs tree --le").contains("--levels"));
   EXPECT_TRUE(completions("ragfs cache purge --ac").contains("--account"));
   EXPECT_TRUE(completions("ragfs cache top --nu").contains("--number"));
