@@ -478,7 +478,7 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
     return report_usage(session, line, error);
   }
   session.console().set_json(session.options().json);
-  if (session.options().no_color) session.console().disable_color();
+  session.console().set_color_disabled(session.options().no_color);
   if (!session.options().root.empty() && !session.options().config_file.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, "use --root or --config, not both");
   }

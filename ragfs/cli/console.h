@@ -28,7 +28,7 @@ class Console {
   Console& operator=(const Console&) = delete;
 
   void set_json(bool json) { json_ = json; }
-  void disable_color() { color_disabled_ = true; }
+  void set_color_disabled(bool disabled) { color_disabled_ = disabled; }
 
   bool json() const { return json_; }
   bool out_is_terminal() const { return out_terminal_; }

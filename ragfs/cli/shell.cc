@@ -64,6 +64,7 @@ ExitCode run_line(Session& session, const std::vector<std::string>& words) {
   const ExitCode code = run_command_line(session, words);
   session.options() = saved;
   session.console().set_json(saved.json);
+  session.console().set_color_disabled(saved.no_color);
   return code;
 }
 

@@ -335,5 +335,25 @@ TEST_F(Files, RequiresValidRootOrConfig) {
   EXPECT_TRUE(contains(file.err, "Not a directory")) << file.err;
 }
 
+using ShellColors = CommandLineTest;
+
+TEST_F(ShellColors, NoColorAppliesOnlyToItsLine) {
+  dir_.write("docs/one.md", "1");
+  RunOptions options;
+  options.terminal = true;
+  options.program = "/bin/sh";  // pipes the lines in, while the output stays on the terminal
+  options.env["RAGFS"] = built_program("ragfs");
+  options.directory = dir_.path();
+  const auto colored = [&](const std::string& flags, const std::string& lines) {
+    const Outcome outcome =
+        run({"-c", "echo '" + lines + "' | \"$RAGFS\" --root \"$PWD\" " + flags + " shell"}, options);
+    EXPECT_EQ(outcome.code, 0) << outcome.out;
+    return contains(outcome.out, "\033[");
+  };
+  EXPECT_FALSE(colored("", "--no-color ls /"));
+  EXPECT_TRUE(colored("", "--no-color ls /\nls /"));
+  EXPECT_FALSE(colored("--no-color", "ls /\nls /"));
+}
+
 }  // namespace
 }  // namespace ragfs::test
