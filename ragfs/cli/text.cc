@@ -93,8 +93,9 @@ std::string format_quantity(uint64_t count, std::string_view singular, std::stri
 std::string format_duration(int64_t ns) {
   const auto value = static_cast<double>(ns);
   if (ns < 1'000) return fmt::format("{} ns", ns);
-  if (ns < 1'000'000) return fmt::format("{:.3g} us", value / 1e3);
-  if (ns < 1'000'000'000) return fmt::format("{:.3g} ms", value / 1e6);
+  // From 999.5 on, three digits would round to "1e+03", so the next unit begins there.
+  if (ns < 999'500) return fmt::format("{:.3g} us", value / 1e3);
+  if (ns < 999'500'000) return fmt::format("{:.3g} ms", value / 1e6);
   return fmt::format("{:.2f} s", value / 1e9);
 }
 

@@ -3,6 +3,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/text.h"
 #include "tests/command_line/program.h"
 
 namespace ragfs::test {
@@ -353,6 +354,13 @@ TEST_F(ShellColors, NoColorAppliesOnlyToItsLine) {
   EXPECT_FALSE(colored("", "--no-color ls /"));
   EXPECT_TRUE(colored("", "--no-color ls /\nls /"));
   EXPECT_FALSE(colored("--no-color", "ls /\nls /"));
+}
+
+TEST(FormatDuration, RoundsUpToTheNextUnit) {
+  EXPECT_EQ(cli::format_duration(999'499), "999 us");
+  EXPECT_EQ(cli::format_duration(999'600), "1 ms");
+  EXPECT_EQ(cli::format_duration(999'499'999), "999 ms");
+  EXPECT_EQ(cli::format_duration(999'500'000), "1.00 s");
 }
 
 }  // namespace
