@@ -413,8 +413,11 @@ Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, P
   const MemNode* existing = mem_find(*root_, to);
   if (existing != nullptr && existing->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
-  if (auto fits = check_capacity(old_bytes, content.size(), 0, to); !fits)
-    return std::unexpected(std::move(fits.error()));
+  uint64_t new_bytes = content.size();  // plus the nodes to create: the file and its missing parents
+  for (PathView path = to; !path.is_root() && mem_find(*root_, path) == nullptr; path = path.parent()) {
+    new_bytes += mem_node_cost(path.name());
+  }
+  if (auto fits = check_capacity(old_bytes, new_bytes, 0, to); !fits) return std::unexpected(std::move(fits.error()));
   if (auto parents = add_parents(to, kDefaultDirMode); !parents) return std::unexpected(std::move(parents.error()));
   auto target = find_or_add_file(to);
   if (!target) return std::unexpected(std::move(target.error()));

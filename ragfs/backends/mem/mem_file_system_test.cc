@@ -5,6 +5,7 @@
 
 #include <thread>
 #include <vector>
+#include "ragfs/backends/mem/mem_node.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
@@ -131,6 +132,18 @@ TEST_F(MemFileSystemTest, ConcurrentReadsAndAppendsAreConsistent) {
   }
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(fs->stat(ctx, P("/f"))->size, 4'001U);
+}
+
+TEST_F(MemFileSystemTest, CopyCountsContentAndNewNodesTogether) {
+  const uint64_t node_bytes = mem_node_cost("f");
+  const uint64_t capacity = 2 * (5'000 + node_bytes);
+  auto fs = open_fs(capacity);
+  ASSERT_EQ(put(*fs, "/f", std::string(5'000, 'a')), kOk);
+  EXPECT_FALSE(fs->copy(ctx, P("/f"), P("/gg"))) << "one byte too many";
+  EXPECT_FALSE(fs->copy(ctx, P("/f"), P("/d/g"))) << "the parent does not fit";
+  EXPECT_EQ(fs->used_bytes(), 5'000 + node_bytes);
+  EXPECT_TRUE(fs->copy(ctx, P("/f"), P("/g")));
+  EXPECT_EQ(fs->used_bytes(), capacity);
 }
 
 }  // namespace
