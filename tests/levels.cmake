@@ -39,7 +39,7 @@ if(SANITIZE MATCHES "address")
        ASAN_OPTIONS=detect_leaks=1:detect_stack_use_after_return=1:strict_string_checks=1)
 elseif(SANITIZE STREQUAL "thread")
   list(APPEND environment RAGFS_TEST_SANITIZER=tsan
-       TSAN_OPTIONS=second_deadlock_stack=1:suppressions=${SOURCE_DIR}/tests/tsan_suppressions.txt)
+       "TSAN_OPTIONS=second_deadlock_stack=1:suppressions='${SOURCE_DIR}/tests/tsan_suppressions.txt'")
 endif()
 
 function(ragfs_set_labels name labels)

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 
+import pytest
 from support import ROOT
 
 
@@ -22,3 +23,15 @@ def test_run_without_apt_lists_every_missing_program(tmp_path):
                           check=False)
     assert done.returncode == 1
     assert "c++ cmake ninja pkg-config" in done.stderr
+
+
+@pytest.mark.parametrize(("option", "exit_code", "message"),
+                         [("--help", 0, "usage"), ("--typo", 2, "usage"), ("--list", 1, "python3 is missing")],
+                         ids=["help", "typo", "list"])
+def test_test_explains_itself_without_python(tmp_path, option, exit_code, message):
+    for program in ("bash", "dirname"):
+        (tmp_path / program).symlink_to(shutil.which(program))
+    done = subprocess.run([ROOT / "test", option], env={"PATH": str(tmp_path)}, capture_output=True, text=True,
+                          check=False)
+    assert done.returncode == exit_code
+    assert message in done.stdout + done.stderr
