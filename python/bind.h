@@ -14,7 +14,7 @@
 
 namespace ragfs::python {
 
-class AsyncLocks;
+class AsyncLocks;  // see async_locks.h
 
 struct BoundClient {
   BoundClient() = default;
@@ -36,9 +36,9 @@ using ClientClass = py::class_<BoundClient, std::shared_ptr<BoundClient>>;
 void bind_files(ClientClass& type);      // read, write, grep, ...
 void bind_listings(ClientClass& type);   // ls, tree_directory
 void bind_batches(ClientClass& type);    // read_many, stat_many, list_with_abstracts, write_context
-void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, git, ...
+void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, ...
 void bind_locks(ClientClass& type);      // pathlock_*
-void bind_git(ClientClass& type);        // git_*
+void bind_git(ClientClass& type);        // git_*; called by bind_mounts() if git support is built
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
 std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client);
 // Stops the threads of all clients. Must run before the interpreter is finalized.

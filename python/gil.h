@@ -1,6 +1,6 @@
 // without_gil(): runs a function that may block with the GIL released.
 //
-// Memory hits do not use it, because they finish before another thread could take the GIL.
+// Cache hits in memory do not use it, because they finish before another thread could take the GIL.
 // Thread-safety: must be called with the GIL, and returns with it.
 #pragma once
 

@@ -1,7 +1,7 @@
 // HostServer: serves one engine to one client over a socket. Values are exchanged in shared memory (the arena).
 //
-// Each worker thread receives a frame (one request; see wire.h) and executes it itself. The last idle worker also
-// drains all queued frames, so gets that arrived while every worker was busy are combined into one engine call.
+// Each worker thread receives a frame (one request; see wire.h) and executes it itself. If no other worker is idle,
+// it also takes the frames queued on the socket (up to kMaxFrames), and combines their gets into one engine call.
 // Thread safety: call run() once. stop() may be called from any thread.
 #pragma once
 
@@ -70,7 +70,8 @@ class HostServer {
 
   std::atomic<uint32_t> idle_{0};  // workers waiting for a frame
   // The client reuses a request's part of the arena after the reply, and another worker may then get that part.
-  // Released before each reply and acquired after each request, so that this order is visible inside our process.
+  // Only the client orders the two workers' accesses, which the C++ memory model does not cover. A release increment
+  // before each reply and an acquire load after each request add the happens-before relation. The value is unused.
   std::atomic<uint64_t> arena_handoff_{0};
 };
 

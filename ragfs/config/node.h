@@ -22,7 +22,7 @@ struct Node {
   std::string text;     // of a scalar
   bool quoted = false;  // a quoted scalar is a string even if it looks like a number
   int line = 0;         // 1-based
-  // The key's path in ov.conf if translate_ov_conf() moved the value to another key; otherwise "".
+  // The key's path in OpenViking's ov.conf if translate_ov_conf() moved the value to another key; otherwise "".
   std::string origin;
   std::vector<Node> items;         // of a sequence
   std::vector<NodeEntry> entries;  // of a map, in the order of the file; keys are unique

@@ -1,7 +1,7 @@
 // EncryptedFileSystem: encrypts file contents, so that all layers below it, including a cache, see only ciphertext.
 //
 // Each file is encrypted ("sealed") as a whole, in the format of sealed_file.h. Every write is one atomic whole-file
-// write, so it leaves no auxiliary file behind. A partial write reads the file, modifies it, and stores it with
+// write, so this layer needs no temporary file. A partial write reads the file, modifies it, and stores it with
 // compare-and-swap. Names, directories, timestamps and internal files (locks) are not encrypted.
 // Reported sizes are those of the plaintext. An unencrypted file that another program stored is readable, but its size
 // is reported kSealedOverheadBytes too small.

@@ -1,8 +1,8 @@
 // RewriteLock: makes an in-place rewrite of a whole file atomic for localfs readers in every process.
 //
 // The writer holds an exclusive open-file-description lock on one byte beyond any possible content, and changes the
-// file's version before it unlocks. A reader normally takes no lock: it reads, checks is_held(), and then checks that
-// the version is unchanged. If either check fails, it reads again under the shared lock.
+// file's mtime, and thus its version, before it unlocks. A reader normally takes no lock: it reads, checks is_held(),
+// and then checks that the version is unchanged. If either check fails, it reads again under the shared lock.
 // Appends and offset writes do not take the lock, so readers may see them partially applied.
 //
 // Thread-safety: an object belongs to one thread. Threads exclude each other if each opens the file itself.
@@ -22,8 +22,9 @@ class RewriteLock {
   enum class Mode : uint8_t { shared, exclusive };
   static constexpr off_t kOffset = INT64_MAX - 1;  // of the locked byte
 
-  // Waits until the deadline, and for 30 s at most. `fd` must outlive the lock. A reader does not wait for other
-  // programs' locks. Errors: would_block, io.
+  // Waits until the deadline, and for 30 s at most. `fd` must outlive the lock. Errors: would_block, io.
+  // If a program other than RAGFS has locked the whole file, Mode::shared succeeds at once without a lock, because that
+  // program's lock also blocks rewrites.
   static Result<std::unique_ptr<RewriteLock>> acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                       Deadline deadline);
   // Returns whether a rewrite is in progress.

@@ -1,3 +1,4 @@
+// The mutations of SqlFileSystem. The reads are in sql_reads.cc; open() and sync() are in sql_open.cc.
 #include "ragfs/backends/sql/sql_file_system.h"
 
 #include <fmt/format.h>
@@ -87,6 +88,7 @@ Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry
 
 }  // namespace
 
+// Here already_exists is a duplicate key: a concurrent transaction inserted the same path first.
 Error SqlFileSystem::conflict_to_timeout(Error error) {
   if (error.code != ErrorCode::would_block && error.code != ErrorCode::already_exists) return error;
   return {ErrorCode::timeout, error.message + " (too many conflicts with concurrent writers; retry later)",
@@ -238,6 +240,7 @@ FlaggedResult<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathVie
   });
 }
 
+// Unlike remove(), this never removes a directory, so the shared tree lock is sufficient.
 FlaggedResult<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
     const auto matching = lock_file_if_equal(table, path, expected);

@@ -15,6 +15,7 @@ namespace {
 
 constexpr uint64_t kBypassEpoch = 2;  // an even epoch means that the cache is bypassed (epoch_state.h)
 
+// Returns the backend's identity and the identities that contain it, in the form that WriterLocks needs.
 LockedTree tree_of(const BackendDomain& backend) {
   return {backend.identity_hash, backend.use.enclosing, backend.use.directories};
 }
@@ -54,7 +55,7 @@ void RecoveryManager::stop_thread() {
 }
 
 Result<LockKind> RecoveryManager::lock_backend(const LockedTree& tree, LockKind preferred, std::string* problem) {
-  if (config_.shared) preferred = LockKind::shared;
+  if (config_.shared) preferred = LockKind::shared;  // other caching processes write the backends too
   if (!rule_enabled(Rule::kIdentityLock)) return preferred;
   const StepLock::Guard step(steps_);
   Result<GrantedLock> lock = locks_.lock_for_caching(tree, preferred);
@@ -104,12 +105,15 @@ uint64_t RecoveryManager::run_id() {
 }
 
 uint64_t RecoveryManager::next_epoch() {
+  // A claim needs I/O, and this method must not block. Without an epoch pointer, a random epoch is sufficient.
   const bool needs_claim = config_.persistent_entries && !config_.shared;
   if (!needs_claim && monitor_.stage() == RecoveryStage::active) return random_active_epoch();
   monitor_.on_epoch_ended();
   return 0;  // no epoch yet; the monitor's thread claims the next one
 }
 
+// Takes the writer lock, and then rewrites the last-writer record. The rewrite is skipped if the record is up to date,
+// if there is no state_dir, or if the record is missing and this run stores no persistent entries (see has_record()).
 Result<void> RecoveryManager::admit(const BackendDomain& backend) {
   if (backend.use.process_local) return {};
   const StepLock::Guard step(steps_);
@@ -167,7 +171,7 @@ Result<void> RecoveryManager::rejoin(Deadline deadline) {
 // The caller holds the lock steps_, so that no mutation is admitted between the two statements.
 void RecoveryManager::revoke_admissions() {
   if (rule_enabled(Rule::kMarkerPromise)) last_writer_.require_rewrite();
-  domain_->gate().close();
+  domain_->gate().close();  // revokes the admissions; does not block later mutations
 }
 
 Result<bool> RecoveryManager::close(Deadline deadline) {
@@ -189,7 +193,7 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
   const StepLock::Guard step(steps_);
   Result<bool> written = false;
   if (stage == RecoveryStage::active && drained) written = write_marker(deadline);
-  domain_->epochs().leave();
+  domain_->epochs().leave();  // stops serving and storing entries
   monitor_.set_stage(RecoveryStage::closed);
   closed_ = true;
   // Revoke again: mutations may have been admitted while draining. Their admissions must end before the locks are

@@ -83,7 +83,7 @@ class RecoveryManager final : public EpochSource {
   const StateDir state_dir_;
   CoherenceDomain* domain_ = nullptr;
 
-  StepLock steps_;  // guards the next three members
+  StepLock steps_;  // serializes the recovery steps, which may do I/O; guards the next three members
   LastWriterFile last_writer_;
   WriterLocks locks_;
   EpochClaims claims_;

@@ -48,13 +48,13 @@ class NodePool {
   // Closes the pool permanently. Later requests fail.
   void close();
   size_t connections() const;
-  size_t load() const;
+  size_t load() const;  // the number of requests that are waiting for replies
   const std::string& name() const { return name_; }
 
  private:
   Result<std::shared_ptr<Connection>> acquire(Deadline deadline);
   std::shared_ptr<Connection> pick_locked() RAGFS_REQUIRES(mutex_);
-  size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);
+  size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);  // pool_size, or 1 if unidentified_
   void start_opening_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
   Result<std::shared_ptr<Connection>> open_any(Deadline deadline);

@@ -50,7 +50,7 @@ class Connection {
 
   // Returns false if the connection is lost or in an unknown state. It must then be closed.
   virtual bool usable() const = 0;
-  // True if the database is a file that this process locks itself.
+  // True if the database is a file that this process locks itself. Pool closes such connections before fork().
   virtual bool locks_file() const { return false; }
 };
 

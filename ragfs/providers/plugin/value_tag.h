@@ -18,7 +18,7 @@ enum class TagKind : uint32_t {
   all_bytes = 2,
 };
 
-// Returns the tag to store in front of `header` and `payload`.
+// Returns the tag to store in front of the value, which is `header` followed by `payload` (see ValueParts).
 std::string make_tag(TagKind kind, std::string_view key, std::string_view header, std::string_view payload);
 // Returns whether `stored`, including its tag, is an intact value of `key`.
 bool tag_is_valid(std::string_view key, std::string_view stored);

@@ -43,6 +43,7 @@ void DiskProber::probe_if_due() {
   consecutive_bad_reads_.store(0);
   counters_.add(DiskCounter::probes);
   const int result = probe();
+  // Other errors need no action here: DiskIo has reported them to DiskFence, which ignores them or fences at once.
   if (result == -EBADMSG) {
     fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
   } else if (errno_class(-result) == ErrnoClass::check) {

@@ -1,6 +1,6 @@
 // DiskProber: tests whether the disk returns the data written to it, and fences it if not.
 //
-// Some failures are invisible to DiskFence's check. A disk that drops writes, or a stripe with a dead member, reports
+// Some failures are invisible to DiskFence's fstat(). A disk that drops writes, or a stripe with a dead member, reports
 // success for every call, and ext4 still answers fstat() after a shutdown. A probe writes a file, syncs it, reads it
 // back (with O_DIRECT where supported) and compares the bytes. It becomes due after several consecutive bad reads, or
 // after a bucket write failed with EIO or similar (ErrnoClass::check). A bad read alone never fences the directory.
@@ -25,10 +25,11 @@ class DiskProber {
              DiskCounters& counters, const BucketSet& buckets)
       : config_(config), log_(log), io_(io), fence_(fence), status_(status), counters_(counters), buckets_(buckets) {}
 
+  // A read is bad if it fails with an ErrnoClass::check error, is too short, or returns an invalid disk record.
   void record_good_read();
   // These two return true if a probe is due. The caller then wakes the thread that calls probe_if_due().
   [[nodiscard]] bool record_bad_read();
-  [[nodiscard]] bool record_failed_write(int result);
+  [[nodiscard]] bool record_failed_write(int result);  // `result` is the negated errno
 
   // Runs a due probe, at most one every 10 s, and fences the directory if it fails.
   void probe_if_due();
