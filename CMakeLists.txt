@@ -91,7 +91,7 @@ add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
 target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)
 ragfs_use_profile(ragfs-stress cold)
 
-add_subdirectory(ragfs/api)
+add_subdirectory(ragfs/api api)  # in the build tree, "ragfs" is the program
 add_subdirectory(plugins)
 add_subdirectory(openviking)
 add_subdirectory(python)

@@ -1,6 +1,5 @@
 # The parts of the Python module that do not depend on Python (docs/python.md).
-ragfs_library(openviking_client "openviking/client;openviking/privacy;openviking/snapshots"
-              DEPS ragfs_runtime)
+ragfs_library(openviking_client "openviking/client;openviking/snapshots" DEPS ragfs_runtime)
 ragfs_only_with(GIT ragfs_openviking_client SOURCES snapshots/git_snapshots.cc snapshots/git_store.cc
                 DEPS PkgConfig::GIT2)
 ragfs_only_with(SERVER ragfs_openviking_client SOURCES client/metrics_endpoint.cc DEPS PkgConfig::PROMETHEUS_PULL)

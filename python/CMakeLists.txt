@@ -16,7 +16,9 @@ endif()
 
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
                     bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc direct_read.cc module.cc)
-target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client)
+# The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
+ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)
+target_link_libraries(ragfs_python PRIVATE ragfs_openviking_client ragfs_openviking_privacy)
 ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
 # The wheel (pyproject.toml).
