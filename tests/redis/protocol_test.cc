@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
+#include <future>
 #include <iterator>
 #include <vector>
 
@@ -103,9 +104,9 @@ TEST(RedisPipeline, HasNoThreadOfItsOwn) {
   };
   const RedisServer server;
   // ThreadSanitizer starts a thread of its own together with the program's first one.
-  const std::jthread first([](const std::stop_token& stop) {
-    while (!stop.stop_requested()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  });
+  std::jthread first;
+  std::promise<void> end_of_test;  // its destructor wakes the thread
+  first = std::jthread([ended = end_of_test.get_future()] { ended.wait(); });
   const auto before = threads();
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
