@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-// Logs each call with its arguments. tests/tidy/wrapper_test.py checks that no virtual method is missing here.
+// Logs each call with its arguments. tests/tidy/forwarding_test.py checks that no virtual method is missing here.
 class CallRecorder final : public FileSystem {
  public:
   const std::vector<std::string>& calls() const { return calls_; }

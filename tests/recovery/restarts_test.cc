@@ -151,9 +151,9 @@ TEST_P(RestartsOf, VerifyInvalidatesExternallyChangedFiles) {
   put("f", "behind");
   const auto verify = [&](Instance& instance) {
     const auto report = instance.verify_cache(Context(), PathView());
-    if (!report || report->wrong == 0 || report->objects < 2) return false;
+    if (!report || report->mismatches == 0 || report->objects < 2) return false;
     const auto again = instance.verify_cache(Context(), PathView());
-    return again && again->wrong == 0 && matches_backend(instance);
+    return again && again->mismatches == 0 && matches_backend(instance);
   };
   EXPECT_EQ(run(trusting(), verify), 0);
 }

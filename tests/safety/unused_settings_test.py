@@ -185,7 +185,7 @@ c.ls('/local', sort_order='asc')
 """
 
 
-@pytest.mark.parametrize("own_config", ["", EMBEDDED], ids=["alone", "with_cache"])
+@pytest.mark.parametrize("ragfs_config", ["", EMBEDDED], ids=["alone", "with_cache"])
 def test_openviking_defaults_cause_no_warning(tmp_path, ragfs_config):
     result = python(OPENVIKING_DEFAULTS, tmp_path, ragfs_config=ragfs_config)
     assert result.returncode == 0 and "effect" not in result.stderr and "ignore" not in result.stderr, result.stderr
