@@ -113,8 +113,8 @@ def main() -> None:
         config = Path(work, "ragfs.yaml")
         config.write_text(EMBEDDED)
         library = str(ROOT / "build" / "release" / "libragfs_openviking.so")
-        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (theirs, "", library), "ours": (ours, "", ""),
-                 "ours_cached": (ours, str(config), "")}
+        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", library),
+                 "ours": (ours, "", ""), "ours_cached": (ours, str(config), "")}
         results = {kind: [] for kind in kinds}
         for number in range(1 if quick else 3):
             for kind, (module, file, provider) in kinds.items():

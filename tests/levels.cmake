@@ -28,7 +28,7 @@ set(not_core "WithoutARule")
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs
 # RTLD_DEEPBIND to keep its RE2 apart from ours, and AddressSanitizer forbids that flag.
 if(SANITIZE STREQUAL "thread")
-  set(unsupported "Yuanrong|CaseC(07|08|11|13)|BehindHttpAndEtcd")  # etcd comes with the SDK
+  set(unsupported "Yuanrong|CaseC(07|08|11|13)|HttpAndEtcd")  # etcd comes with the SDK
 elseif(SANITIZE)
   set(unsupported "YuanrongInProcess")
 endif()

@@ -8,7 +8,6 @@ import ast
 import json
 from pathlib import Path
 
-import pytest
 
 import oracle
 from support import ROOT

@@ -251,7 +251,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // The state directory is copied. A run with the cache off then updates the original.
+  // The state directory is copied. A run with the cache off then updates the first directory.
   bool copied_state_directory() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
