@@ -88,7 +88,8 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, F
 
 // --- Lookups ---
 
-std::optional<Bytes> ReadPath::try_payload(const MountPath& target) {
+// Every memory hit runs this, and the compiler's inlining limits would leave several calls in it.
+[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const MountPath& target) {
   int64_t filled_at_ns = 0;
   std::optional<Bytes> payload = reader_.try_payload(target.at, ObjectKind::file, filled_at_ns);
   if (payload && !may_serve(filled_at_ns)) payload.reset();
