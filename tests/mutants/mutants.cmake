@@ -35,12 +35,13 @@ foreach(library ${libraries})
   endif()
 endforeach()
 
-# The mutated objects define every symbol of their library, so the linker takes nothing from the original archive.
+# The unmodified archives are still linked as dependencies. The mutated objects come first, so their definitions win.
 add_custom_target(mutants)
 foreach(program coherence recovery store)
   add_executable(${program}_mutants EXCLUDE_FROM_ALL $<TARGET_OBJECTS:${program}_test>)
   get_target_property(dependencies ${program}_test LINK_LIBRARIES)
   target_link_libraries(${program}_mutants PRIVATE ${mutated_libraries} ${dependencies})
+  target_link_options(${program}_mutants PRIVATE -Wl,--allow-multiple-definition)
   set_target_properties(${program}_mutants PROPERTIES LINKER_LANGUAGE CXX)
   add_dependencies(mutants ${program}_mutants)
 endforeach()
