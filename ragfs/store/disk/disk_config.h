@@ -1,6 +1,6 @@
 // DiskTierConfig and DiskTierEvents: the settings and callbacks of one disk tier.
 //
-// Thread-safety: plain values. The callbacks are called from the tier's background threads.
+// Thread-safety: plain values. The callbacks run on the tier's background threads and on threads that call the tier.
 #pragma once
 
 #include <cstdint>

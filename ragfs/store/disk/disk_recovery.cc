@@ -96,6 +96,8 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
     }
     bucket_ids_.clear();
   }
+  // While this Window exists, the index remembers the deletes of all keys and rejects their records. Adding the logged
+  // tombstones therefore keeps recover_bucket() from indexing a record that an earlier run deleted.
   PendingTombstones& pending = index_.pending_tombstones();
   window_ = std::make_unique<PendingTombstones::Window>(pending);
   for (const Tombstone& tombstone : loaded->tombstones) pending.add(tombstone.hash, tombstone.generation);

@@ -40,6 +40,7 @@ Result<void> DiskTier::start() {
                 fmt::format("{}/{} marks the directory as drained; remove that file and restart to use it again",
                             config_.directory, DiskTierConfig::kDrainName));
   }
+  // start_number counts the runs in this directory, so new generations are higher than all that are on disk.
   index_->begin_run(directory_.owner().start_number);
   if (!config_.direct_io) buckets_.disable_direct();
   const Hash128& store_id = directory_.owner().store;
@@ -66,8 +67,10 @@ DiskTier::~DiskTier() {
 bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
   const DiskIndex::Removed removed = index_->remove(hash, generation);
   if (removed.was_indexed) counters_.add(DiskCounter::erased);
-  // A tombstone is needed only if the key may be on disk: it is being written, it was indexed, or the directory has a
-  // stray bucket (one that is not in the index but that a later run could recover).
+  // A tombstone is needed only if the key may be on disk:
+  // - in_flight: the key is being written, or recovery is running and may not have indexed it yet;
+  // - was_indexed: a bucket in service lists it;
+  // - the directory has a stray bucket, which is not in the index but which a later run could recover.
   if (!removed.in_flight && !removed.was_indexed && !files_->has_strays()) return true;
   // Do not wait for a disk that is out of service. The tombstone stays pending.
   const bool wait = status_.usable();
@@ -112,7 +115,8 @@ void DiskTier::release() {
   index_->disable();
   index_->free_memory();
   buckets_.clear();
-  if (!fence_rule(FenceRule::kHandleClosed)) return;  // only a test can disable a rule
+  // Close the remaining descriptors, so that the operator can unmount the failed disk.
+  if (!fence_rule(FenceRule::kHandleClosed)) return;  // returns only in a test that disables this step
   tombstones_->abandon();
   directory_.close();
   io_.close_directory();
@@ -131,6 +135,8 @@ void DiskTier::close(Deadline deadline) {
   reclaimer_->join();
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
+  // A clean directory keeps its incarnation, which tells the next run that no delete was lost. An interrupted recovery
+  // counts as unclean only as a precaution: erase() logs a tombstone for every delete during recovery.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");
   if (!clean) {

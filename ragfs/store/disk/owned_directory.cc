@@ -80,6 +80,7 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   opened.owner_.boot_hash = boot_hash();
   opened.owner_.clean = 0;
   ++opened.owner_.start_number;
+  // An unclean shutdown may have lost tombstones. A new incarnation makes the cache begin a new epoch.
   if (!opened.was_clean_) opened.owner_.incarnation = random_id();
   return opened;
 }

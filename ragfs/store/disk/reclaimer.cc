@@ -110,6 +110,7 @@ void Reclaimer::run() {
       requested = std::exchange(requested_bytes_, 0);
     }
     prober_.probe_if_due();
+    // The margin lets a pass free space even if no writer is waiting, for example after on_quota_exceeded().
     const uint64_t target = requested + config_.bucket_bytes / 8;
     bool enough = has_space(target);
     // The current bucket count bounds the loop, even if writers keep adding buckets.
@@ -132,7 +133,8 @@ void Reclaimer::compact_log() {
   if (files_.has_strays() || status_.recovering()) return;
   // The compaction runs later. Tombstones added until then have at least this generation, so they are kept.
   const uint64_t latest = index_.latest_generation();
-  // Writes in progress are checked before the buckets: a write adds its bucket before it closes its window.
+  // Each write in progress registers its lowest generation in a PendingTombstones::Window, and keeps the Window until
+  // its bucket is in buckets_. Reading the Windows before the buckets therefore cannot miss a write that is finishing.
   const uint64_t oldest_in_progress = index_.pending_tombstones().oldest_generation();
   tombstones_.request_compaction(std::min({latest, oldest_in_progress, buckets_.oldest_generation()}));
   RAGFS_PAUSE_POINT("disk.compact");
@@ -160,6 +162,7 @@ bool Reclaimer::evict_oldest() {
   files_.read_meta(bucket->id, meta);
   std::vector<DiskRecord> hot;
   const uint64_t ticket = events_.before_reinsert ? events_.before_reinsert() : 0;
+  // Reinserted records use space again. Limit them to a quarter of the bucket size, so that eviction makes progress.
   if (meta && events_.reinsert) hot = read_records(*bucket, *meta, Select::hot, config_.bucket_bytes / 4);
   remove_bucket(*bucket, meta ? &*meta : nullptr);
   counters_.add(DiskCounter::records_reinserted, hot.size());
@@ -285,7 +288,8 @@ uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::stri
   remove_bucket(bucket, meta ? &*meta : nullptr);
   const auto purged = std::erase_if(records, matches);
   if (events_.reinsert) {
-    // The ticket detects puts and erases since the read. for_scan() exempts it from the purge's block on all copies.
+    // The caller of a purge holds a SecondTier::ScanGuard, which marks every key as changed and would discard these
+    // records. A for_scan() ticket ignores the guard, but still detects a put or erase of the record's own key.
     for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
   }
   return purged;

@@ -5,6 +5,10 @@
 // same thread requests compactions of the tombstone log and runs due disk tests (DiskProber). A purge physically
 // removes all keys with given prefixes, and runs on the caller's thread.
 //
+// A key may be put or erased between the read of its record and the reinsertion. The reclaimer therefore takes a
+// ticket, the current sequence number of ChangeTracker, before the read. The receiver discards the record if its key
+// has changed since that ticket.
+//
 // Thread-safety: start() and join() are called once; all other methods may be called from any thread.
 #pragma once
 

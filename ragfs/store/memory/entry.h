@@ -79,7 +79,8 @@ class Entry final : public EntryLinks, public BytesOwner {
   // payload bytes). Prefetching more would displace useful lines.
   static void prefetch(const Entry* entry) noexcept {
     const char* const at = reinterpret_cast<const char*>(entry);
-    __builtin_prefetch(at + 40, 1);  // the reference count, for writing; then the next three cache lines
+    // The reference count is at offset 40 and is written. The next three cache lines, from 40 + 64, are only read.
+    __builtin_prefetch(at + 40, 1);
     for (size_t offset = 104; offset <= 104 + 2 * 64; offset += 64) __builtin_prefetch(at + offset, 0);
   }
 
