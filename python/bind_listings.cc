@@ -49,7 +49,7 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   options.sort_by = sort_by_of(sort_by);
   options.descending = descending_of(sort_order, options.sort_by);
   const auto entries = value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
-  const CollectorPause pause;
+  const CollectorPause pause;  // the garbage collector would scan the new dicts repeatedly
   py::list out(entries.size());
   FileDicts dicts;
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -127,7 +127,8 @@ class TreeList {
   py::list out_;
 };
 
-// Returns nothing if the tree cannot be served from memory.
+// Returns nothing if the tree cannot be served from memory. The call does not block, so it keeps the GIL and builds the
+// Python objects directly. A Python exception stops the traversal and is thrown again after it has returned.
 std::optional<py::list> try_tree(BoundClient& self, const Context& context, std::string_view path,
                                  const openviking::TreeQuery& query) {
   const CollectorPause pause;

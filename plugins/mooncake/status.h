@@ -24,7 +24,7 @@ inline int32_t status_of(int64_t code) {
     case -707:                             // LEASE_EXPIRED
     case -710:                             // REPLICA_NOT_FOUND
     case -712:                             // REPLICA_IS_GONE
-    case -1101:                            // FILE_OPEN_FAIL
+    case -1101:                            // FILE_OPEN_FAIL: the object's SSD copy is unreadable
     case -1102: return RAGFS_ENGINE_MISS;  // FILE_READ_FAIL
     case kNoSpace:
     case -10:                              // BUFFER_OVERFLOW

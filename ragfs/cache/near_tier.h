@@ -41,11 +41,12 @@ class NearTier {
 
   // As in CacheProvider. Lookups find nothing while the tier is closed.
   Bytes get_by_hash(uint64_t key_hash) noexcept { return is_open() ? memory_->get_by_hash(key_hash) : Bytes(); }
-  // With `prefetch`, the lookup does not count as a use.
+  // Counts a miss; CacheReader counts a hit after validation. With `prefetch`, the lookup is neither a miss nor a use.
   std::optional<Bytes> get(const CacheKey& key, bool prefetch = false);
   bool may_hold(uint64_t key_hash) const noexcept { return memory_->may_hold(key_hash); }
   // Adds to `counter` on success. After a failure, the key is absent.
   void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter);
+  // These three also work while the tier is closed.
   void erase(const CacheKey& key);
   void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate);
   void clear();

@@ -5,8 +5,8 @@
 // shared lock on its path, and those mutations lock their subtrees exclusively. Lock waits end at the request's
 // deadline. Changes that bypass this server are not detected.
 //
-// A handle expires if it is not used for `lease_s` seconds (unrelated to path leases). Only its owner, the token that
-// opened it (Caller::id), can use it. The number of handles is limited in total and per owner.
+// A handle expires if it is not used for `lease_s` seconds (unrelated to path leases). Only its owner can use it: the
+// bearer token that opened it, identified by Caller::id. The number of handles is limited in total and per owner.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -49,7 +49,8 @@ class HandleTable {
   using Guard = PathLockTable::Held;  // releases its locks when destroyed
   // Takes a shared lock on `path`, which delays lock_trees() of the path and its ancestors. Errors: timeout.
   Result<Guard> lock_file(PathView path, Deadline deadline);
-  // Locks two subtrees exclusively, for renames, removals, mounts and conditional writes. Errors: timeout.
+  // Locks two subtrees exclusively; `a` and `b` may be equal. Used for renames, removals and mounts, and for writes
+  // that check a precondition or read the file back, which must exclude other writes. Errors: timeout.
   Result<Guard> lock_trees(PathView a, PathView b, Deadline deadline);
 
   // Errors: full, if `owner` already has `quota` handles or the table has max_handles.

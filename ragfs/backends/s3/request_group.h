@@ -3,7 +3,7 @@
 // The caller starts any number of requests and waits for them in any order. Transient failures (429, 5xx, a lost
 // connection, a stall) are retried with exponential backoff and jitter, until the attempts are used up or the deadline
 // expires. Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
-// in bucket.h.
+// in bucket.h. There is no background thread: responses are received, and retries sent, only during wait().
 // Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
 #pragma once
 

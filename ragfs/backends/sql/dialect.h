@@ -1,6 +1,9 @@
 // Dialect: the SQL fragments that differ between SQLite, PostgreSQL and MariaDB. Also declares the functions that
-// create or migrate the sqlfs schema in each of them. Every mutation takes the database-wide tree lock. Removes and
-// renames take it exclusively, so that no file is created below a directory that is being removed or moved.
+// create or migrate the sqlfs schema in each of them.
+//
+// The tree lock is one database-wide lock, held until the transaction ends; it is unrelated to path locks. Every
+// mutation takes it. Removes and renames take it exclusively, so that no file is created below a directory that is
+// being removed or moved.
 //
 // Thread-safety: the dialects are constants. The functions need exclusive use of their connection.
 #pragma once
@@ -35,7 +38,8 @@ Result<std::string> prepare_sqlite(sql::Connection& connection, const std::strin
 Result<std::string> prepare_postgres(sql::Connection& connection);
 Result<std::string> prepare_mariadb(sql::Connection& connection);
 
-// The last step of each prepare_*(): inserts the root row and a random tree ID if they are missing. Returns the ID.
+// Called by each prepare_*(): inserts the root row and the tree ID if they are missing. Returns the tree ID, a random
+// UUID that becomes part of the backend identity.
 Result<std::string> initialize_tree(sql::Connection& connection);
 
 }  // namespace ragfs

@@ -17,6 +17,7 @@
 namespace ragfs {
 
 // The metadata of an entry. Times are nanoseconds since 1970-01-01 UTC.
+// Each backend identity has a salt that is mixed into `epoch`, so a new salt invalidates only that backend's entries.
 struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
   uint64_t identity_hash = 0;  // of the backend
@@ -24,7 +25,7 @@ struct EnvelopeInfo {
   uint64_t stamp = 0;          // sequence number: at the start of the fill, or of the write
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;      // logical expiry; 0 = never
-  uint64_t scope_generation = 0;  // the newest subtree record that covered the path at the fill
+  uint64_t scope_generation = 0;  // sequence number of the newest enclosing subtree record; not validated
   uint64_t size = 0;              // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;

@@ -14,6 +14,7 @@ constexpr size_t kWarmBatchSize = 256;
 }  // namespace
 
 std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const {
+  // Hot keys are relative to the identity's root. Convert `path` to that form, and the results back to mount paths.
   std::vector<HotKey> keys = mount_.identity()->hot.top(MountPath(mount_, path).at.path, max_keys);
   for (HotKey& key : keys) {
     if (const std::optional<PathView> at = mount_.to_mount_path(key.path)) key.path = std::string(at->text());

@@ -37,7 +37,7 @@ bool Pipeline::enqueue(Request& request) {
   }
   pending_.push_back(&request);
   load_.store(pending_.size(), std::memory_order_relaxed);
-  request.sent = true;
+  request.sent = true;  // from here on, the writer may send the commands at any time
   request.is_writer_ = !writing_;
   if (writing_) outgoing_.append(request.commands);
   writing_ = true;
@@ -76,7 +76,7 @@ Pipeline::WaitResult Pipeline::wait_or_become_reader(Request& request) {
 }
 
 void Pipeline::read_replies(Request& request) {
-  bool expect_wait = true;
+  bool expect_wait = true;  // the reply has probably not arrived yet, so the first read starts with poll()
   for (;;) {
     const bool healthy = dispatch_replies(request);
     {

@@ -1,4 +1,4 @@
-// RedisLeaseStore: the `cache` lock provider. It keeps path locks as tokens in Redis.
+// RedisLeaseStore: keeps path locks as tokens in Redis. The setting `pathlock.provider: cache` selects it.
 //
 // The layout is that of upstream RAGFS (docs/formats.md), so the two exclude each other. Each account below /local has
 // one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One script acquires
@@ -47,7 +47,7 @@ class RedisLeaseStore final : public LeaseStore {
  private:
   struct Held {
     std::string owner;
-    uint32_t count = 0;
+    uint32_t count = 0;      // references: acquisitions by `owner` that are not yet released
     bool tree = false;       // kind T, which locks the subtree; otherwise kind E (exact)
     int64_t renewed_ns = 0;  // wall clock before the last successful renewal
     uint32_t parked = 0;     // the part of `count` that waits for adoption
@@ -66,9 +66,10 @@ class RedisLeaseStore final : public LeaseStore {
   // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
+  // `mode` is "acquire", "query", "query_all" or "check"; see kAcquireScript.
   Result<std::optional<LockConflict>> run_acquire(const Requests& requests, const std::string& owner,
                                                   std::string_view mode);
-  // Renews tokens in one script and forgets those that are lost. `mode` is described at the script.
+  // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   // Renews the tokens of one owner. Returns whether all of them are still held.
   Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
@@ -77,7 +78,8 @@ class RedisLeaseStore final : public LeaseStore {
   // Drops one reference to each token, and returns the paths of the tokens that have none left.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
-  // Removes the tokens of `owner` that are at least `min_age_ms` old. Returns false if Redis is unreachable.
+  // Removes the tokens of `owner` that are at least `min_age_ms` old, so that a retried release keeps a token that the
+  // owner has acquired since. Returns false if Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
   void release_later(const std::vector<std::string>& paths, const std::string& owner);
   void retry_releases(const std::atomic<bool>& stop);
