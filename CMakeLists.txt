@@ -57,7 +57,7 @@ ragfs_library(store_tiering ragfs/store/tiering PROFILE hot DEPS ragfs_store_mem
 ragfs_library(plugin_host plugins/host DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
 ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs_cache ragfs_store_tiering)
 ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
-ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host)
+ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host ragfs_store_disk)
 ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache ragfs_clients_redis)
 
 ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_redis ragfs_json PkgConfig::YAML)

@@ -92,6 +92,29 @@ struct ProviderMetric {
   }
 };
 
+// A local disk of a provider, for `ragfs disk list`.
+struct ProviderDisk {
+  enum class State : uint8_t {
+    serving,
+    suspended,  // the disk does not respond, and is bypassed until it does
+    draining,   // an operator is taking it out of service; it cannot be unmounted yet
+    drained,    // an operator took it out of service; it can be unmounted
+    fenced,     // it failed and was taken out of service
+    absent,     // it could not be opened
+  };
+
+  std::string directory;  // as configured; identifies the disk
+  State state = State::absent;
+  std::string reason;  // why it is not serving
+  // These three are 0 if the provider does not know them.
+  uint64_t objects = 0;
+  uint64_t used_bytes = 0;
+  uint64_t capacity_bytes = 0;
+
+  // Returns the name of the state's enumerator.
+  std::string_view state_name() const;
+};
+
 class CacheProvider {
  public:
   virtual ~CacheProvider() = default;
@@ -137,6 +160,19 @@ class CacheProvider {
   // the number of erased copies. An object that is put concurrently may remain. The default calls erase_if().
   // Errors: not_supported; timeout (some objects remain; call again).
   virtual Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
+
+  // The local disks of this process, in the order of the configuration. Does no I/O. The default returns none.
+  virtual std::vector<ProviderDisk> disks() const { return {}; }
+  // Takes a disk out of service. It accepts no new objects, and serves reads for another `grace_ms`. Returns when the
+  // provider has no open file on it. A repeated call waits again, and can only shorten the grace period. A fenced or
+  // absent disk can be drained too, and keeps its state.
+  // Errors: not_found (not in disks(); the default); timeout (the drain continues in the background).
+  virtual Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);
+  // Tests a disk that is out of service, and starts to use it. Its old objects are discarded, because they missed the
+  // puts and erases in the meantime. Does nothing for a disk that is serving. After an error it stays out of service.
+  // Errors: not_found (as above); would_block (it is suspended, draining or being attached); unavailable (it is not
+  // mounted or failed the test; the message says what to do); timeout.
+  virtual Result<void> attach_disk(std::string_view directory, Deadline deadline);
 
   // Checks that the store is reachable and working. Must be cheap enough for periodic probes.
   virtual Result<void> health(Deadline deadline) = 0;

@@ -6,6 +6,18 @@
 
 namespace ragfs {
 
+std::string_view ProviderDisk::state_name() const {
+  switch (state) {
+    case State::serving: return "serving";
+    case State::suspended: return "suspended";
+    case State::draining: return "draining";
+    case State::drained: return "drained";
+    case State::fenced: return "fenced";
+    case State::absent: return "absent";
+  }
+  return "absent";
+}
+
 Bytes CacheProvider::get_by_hash(uint64_t /*key_hash*/) noexcept { return {}; }
 
 bool CacheProvider::is_absent(uint64_t /*key_hash*/) noexcept { return false; }
@@ -50,6 +62,14 @@ Result<uint64_t> CacheProvider::erase_if(const std::function<bool(std::string_vi
 
 Result<uint64_t> CacheProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
   return erase_if([&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); }, deadline);
+}
+
+Result<void> CacheProvider::drain_disk(std::string_view directory, int64_t /*grace_ms*/, Deadline /*deadline*/) {
+  return fail(ErrorCode::not_found, fmt::format("provider '{}' has no disk directory {}", name(), directory));
+}
+
+Result<void> CacheProvider::attach_disk(std::string_view directory, Deadline /*deadline*/) {
+  return fail(ErrorCode::not_found, fmt::format("provider '{}' has no disk directory {}", name(), directory));
 }
 
 bool begins_with_any(std::string_view key, std::span<const std::string> prefixes) {

@@ -388,6 +388,21 @@ Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) 
   return process_->domain().tiers().purge_account(account, deadline);
 }
 
+Result<std::vector<ProviderDisk>> CacheLayer::disks() const {
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
+  return process_->provider().disks();
+}
+
+Result<void> CacheLayer::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  if (auto usable = check_process(); !usable) return usable;
+  return process_->provider().drain_disk(directory, grace_ms, deadline);
+}
+
+Result<void> CacheLayer::attach_disk(std::string_view directory, Deadline deadline) {
+  if (auto usable = check_process(); !usable) return usable;
+  return process_->provider().attach_disk(directory, deadline);
+}
+
 Result<void> CacheLayer::check(Deadline deadline) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->provider().health(deadline);

@@ -115,6 +115,9 @@ class CacheLayer {
   std::vector<HotKey> hot_keys(PathView path, size_t limit);
   Result<WarmReport> warm(const Context& ctx, PathView path);
   Result<uint64_t> purge(std::string_view account, Deadline deadline);
+  Result<std::vector<ProviderDisk>> disks() const;
+  Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);
+  Result<void> attach_disk(std::string_view directory, Deadline deadline);
   Result<void> check(Deadline deadline);
   Result<std::string> try_provider(Deadline deadline);
   std::vector<std::string> provider_warnings(Deadline deadline);

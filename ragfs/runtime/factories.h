@@ -47,6 +47,7 @@ std::vector<std::string> warnings_of(const FileSystem& backend);
 // Returns the request statistics of an s3fs backend, or nullptr for other backends. Valid as long as the backend.
 const s3::S3Stats* s3_stats_of(const FileSystem& backend);
 
+// A provider with local disks records their mount points in cache.state_dir, unless that is empty (MountCheck).
 // Errors: config if the provider is unknown or not in this build; those of the provider.
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log = nullptr);
 

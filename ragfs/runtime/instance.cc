@@ -266,6 +266,21 @@ Result<uint64_t> Instance::purge_account(std::string_view account, Deadline dead
   return cache()->purge(account, deadline);
 }
 
+Result<std::vector<ProviderDisk>> Instance::disks() const {
+  if (!has_cache()) return no_cache();
+  return cache()->disks();
+}
+
+Result<void> Instance::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  if (!has_cache()) return no_cache();
+  return cache()->drain_disk(directory, grace_ms, deadline);
+}
+
+Result<void> Instance::attach_disk(std::string_view directory, Deadline deadline) {
+  if (!has_cache()) return no_cache();
+  return cache()->attach_disk(directory, deadline);
+}
+
 Result<void> Instance::check_provider(Deadline deadline) {
   if (!has_cache()) return no_cache();
   return cache()->check(deadline);

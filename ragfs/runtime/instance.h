@@ -108,6 +108,10 @@ class Instance {
   Result<std::vector<HotKey>> hot_keys(PathView path, size_t limit);
   // Reads the hot keys that are not cached. Errors: timeout.
   Result<WarmReport> warm_cache(const Context& ctx, PathView path);
+  // The provider's local disks. CacheProvider documents these three.
+  Result<std::vector<ProviderDisk>> disks() const;
+  Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);
+  Result<void> attach_disk(std::string_view directory, Deadline deadline);
   // Runs the provider's health check. Errors: those of the provider.
   Result<void> check_provider(Deadline deadline);
   // Stores, reads and erases a test value. Returns the name and version of the engine, if the provider reports them.

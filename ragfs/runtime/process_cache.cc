@@ -94,6 +94,21 @@ std::vector<std::pair<std::string, std::string>> shared_settings(const Config& c
   return out;
 }
 
+// Creates the state directory and returns its path. Errors: those of StateDir::check_outside() and make().
+Result<std::string> make_state_dir(const Config& config) {
+  const CacheConfig& cache = config.cache;
+  const StateDir directory(cache.state_dir.empty() ? StateDir::default_path(encode_key_part(cache.name_space))
+                                                   : cache.state_dir);
+  std::vector<std::string> served;
+  for (const MountConfig& mount : config.mounts) {
+    if (mount.type == "localfs") served.push_back(mount.local_dir);
+  }
+  Result<void> usable = directory.check_outside(served);
+  if (usable) usable = directory.make();
+  if (!usable) return std::unexpected(usable.error());
+  return directory.path();
+}
+
 }  // namespace
 
 Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, const std::vector<BackendUse>& backends,
@@ -164,7 +179,11 @@ Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std:
     return true;
   }
   const std::string place = config.place("storage.agfs.cache.provider");
-  auto provider = ragfs::open_provider(config.cache, log_);
+  CacheConfig cache = config.cache;
+  if (!cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty()) {
+    cache.state_dir = make_state_dir(config).value_or("");  // state_directory() reports a failure
+  }
+  auto provider = ragfs::open_provider(cache, log_);
   if (!provider) {
     const Error& error = provider.error();
     // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.
@@ -195,14 +214,8 @@ Result<std::string> ProcessCache::state_directory(const Config& config, const st
       config.mounts.empty() || std::ranges::any_of(backends, [](const BackendUse& use) { return !use.process_local; });
   const std::string& configured = config.cache.state_dir;
   if (configured.empty() && !outlives && !reachable) return std::string();
-  const StateDir directory(configured.empty() ? StateDir::default_path(encode_key_part(name_space_)) : configured);
-  std::vector<std::string> served;
-  for (const MountConfig& mount : config.mounts) {
-    if (mount.type == "localfs") served.push_back(mount.local_dir);
-  }
-  Result<void> usable = directory.check_outside(served);
-  if (usable) usable = directory.make();
-  if (usable) return directory.path();
+  const Result<std::string> usable = make_state_dir(config);
+  if (usable) return usable;
   const std::string place = config.place("storage.agfs.cache.state_dir");
   if (!configured.empty()) return fail(ErrorCode::config, fmt::format("{}: {}", place, usable.error().message));
   // Only a warm restart needs the directory; the writer locks do not.

@@ -29,7 +29,7 @@ MAY_INCLUDE = {
     "ragfs/cache": [*CORE, "ragfs/locks"],
     "ragfs/providers/*": [*CORE, "ragfs/cache"],
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],
-    "ragfs/providers/plugin": [*CORE, "ragfs/cache", "plugins/host"],
+    "ragfs/providers/plugin": [*CORE, "ragfs/cache", "ragfs/store/disk", "plugins/host"],
     "ragfs/providers/redis": [*CORE, "ragfs/cache", "ragfs/clients/redis"],
     "ragfs/config": ["ragfs/base", "ragfs/clients/redis", "ragfs/json"],
     "ragfs/runtime": RUNTIME,

@@ -19,7 +19,38 @@ constexpr uint32_t kBadReadsBeforeProbe = 8;
 constexpr int kProbeAttempts = 3;
 constexpr int64_t kProbeIntervalNs = int64_t{10} * 1'000'000'000;
 
+int probe_once(DiskIo& io, bool direct_io) {
+  AlignedBuffer out(kProbeBytes), in(kProbeBytes);
+  const uint64_t seed = random_u64();  // so that the data of an earlier probe cannot match
+  for (size_t at = 0; at < kProbeBytes; at += sizeof(uint64_t)) {
+    const uint64_t word = mix64(seed + at);
+    std::memcpy(out.data() + at, &word, sizeof word);
+  }
+  const int direct = direct_io ? O_DIRECT : 0;
+  OwnedFd fd;
+  int result = io.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
+  if (result == 0) result = io.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
+  if (result == 0) result = io.fdatasync(fd.get(), kProbeName);
+  if (result == 0) {
+    const ssize_t got = io.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
+    const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
+    result = got < 0 ? static_cast<int>(got) : same ? 0 : -EBADMSG;
+  }
+  fd.close();
+  io.unlink(kProbeName);
+  return result;
+}
+
 }  // namespace
+
+int probe_disk(DiskIo& io, bool direct_io) {
+  int result = probe_once(io, direct_io);
+  for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
+       ++attempt) {
+    result = probe_once(io, direct_io);
+  }
+  return result;
+}
 
 // A due probe is not cancelled: a read from a healthy part of the disk may complete before the probe starts.
 void DiskProber::record_good_read() {
@@ -53,37 +84,6 @@ void DiskProber::probe_if_due() {
                                 "I/O errors; it stays in use",
                                 config_.directory));
   }
-}
-
-int DiskProber::probe() {
-  int result = probe_once();
-  for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
-       ++attempt) {
-    result = probe_once();
-  }
-  return result;
-}
-
-int DiskProber::probe_once() {
-  AlignedBuffer out(kProbeBytes), in(kProbeBytes);
-  const uint64_t seed = random_u64();  // so that the data of an earlier probe cannot match
-  for (size_t at = 0; at < kProbeBytes; at += sizeof(uint64_t)) {
-    const uint64_t word = mix64(seed + at);
-    std::memcpy(out.data() + at, &word, sizeof word);
-  }
-  const int direct = buckets_.direct() ? O_DIRECT : 0;
-  OwnedFd fd;
-  int result = io_.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
-  if (result == 0) result = io_.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
-  if (result == 0) result = io_.fdatasync(fd.get(), kProbeName);
-  if (result == 0) {
-    const ssize_t got = io_.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
-    const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
-    result = got < 0 ? static_cast<int>(got) : same ? 0 : -EBADMSG;
-  }
-  fd.close();
-  io_.unlink(kProbeName);
-  return result;
 }
 
 }  // namespace ragfs

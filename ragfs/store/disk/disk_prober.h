@@ -19,6 +19,10 @@
 
 namespace ragfs {
 
+// Runs one probe in the directory of `io`. I/O errors are retried, because another attempt may avoid a bad block.
+// Returns 0, -EBADMSG if the data read back differs, or the negated errno of the failed call.
+int probe_disk(DiskIo& io, bool direct_io);
+
 class DiskProber {
  public:
   DiskProber(const DiskTierConfig& config, const StoreLog& log, DiskIo& io, DiskFence& fence, const DiskStatus& status,
@@ -33,13 +37,10 @@ class DiskProber {
 
   // Runs a due probe, at most one every 10 s, and fences the directory if it fails.
   void probe_if_due();
-  // Runs a probe now, without fencing. I/O errors are retried, because another attempt may avoid a bad block.
-  // Returns 0, -EBADMSG if the data read back differs, or the negated errno of the failed call.
-  int probe();
+  // Runs a probe now, without fencing. See probe_disk().
+  int probe() { return probe_disk(io_, buckets_.direct()); }
 
  private:
-  int probe_once();
-
   const DiskTierConfig& config_;
   const StoreLog& log_;
   DiskIo& io_;
