@@ -80,6 +80,7 @@ ClientError to_client_error(const Error& error, std::string_view plugin, ClientO
   if (plugin == "localfs") {
     if (const auto translated = translate_localfs_error(error, op)) return *translated;
   }
+  if (plugin == "serverinfofs" && error.code == ErrorCode::read_only) return plugin_error(error.message);
   if (plugin == "memfs" && op == ClientOp::remove && error.code == ErrorCode::directory_not_empty) {
     return {"AGFSIsADirectoryError", fmt::format("is a directory: {}", error.message)};
   }

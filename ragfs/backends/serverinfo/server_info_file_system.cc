@@ -27,7 +27,7 @@ constexpr const char* kReadme =
     "  /README       this text\n";
 
 std::unexpected<Error> read_only() {
-  return fail(ErrorCode::plugin, "operation not permitted: serverinfofs is read-only");
+  return fail_client_safe(ErrorCode::read_only, "operation not permitted: serverinfofs is read-only");
 }
 
 std::string uptime_text(int64_t secs) {
