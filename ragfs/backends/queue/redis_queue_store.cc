@@ -23,9 +23,18 @@ constexpr int64_t kTimeoutMs = 2'000;
 //   pending      per queue: list of message IDs in delivery order
 //   processing   per queue: sorted set of the unacknowledged deliveries. A member is "ID|INSTANCE", where INSTANCE is
 //                the consumer. Its score is the time of the delivery in seconds.
-//   meta         per queue: hash of the creation and update times
+//   meta         per queue: hash of the creation and update times, and the ID of the request that created it
 //   heartbeat    per consumer: exists while the consumer is alive
 //   leader       the consumer that requeues the messages of dead consumers
+
+// KEYS: names, meta. ARGV: queue, current time, request ID. Returns 1 if this request created the queue, even if it did
+// so in an earlier attempt whose reply was lost.
+constexpr std::string_view kCreate = R"lua(
+if redis.call('SADD', KEYS[1], ARGV[1]) == 1 then
+  redis.call('HSET', KEYS[2], 'created_at', ARGV[2], 'last_updated', ARGV[2], 'create_request', ARGV[3])
+end
+return redis.call('HGET', KEYS[2], 'create_request') == ARGV[3] and 1 or 0
+)lua";
 
 // KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
 // Returns false if the queue does not exist.
@@ -105,6 +114,12 @@ redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 return 1
 )lua";
 
+// Ends a consumer, and its leadership if it still has it. KEYS: heartbeat, leader. ARGV: instance ID.
+constexpr std::string_view kResign = R"lua(
+if redis.call('GET', KEYS[2]) == ARGV[1] then redis.call('DEL', KEYS[2]) end
+return redis.call('DEL', KEYS[1])
+)lua";
+
 // Moves messages to the front of the queue. KEYS: processing, pending. ARGV: members of processing, newest first.
 constexpr std::string_view kRequeue = R"lua(
 for _, member in ipairs(ARGV) do
@@ -126,11 +141,13 @@ RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string
       prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),  // {NAME} is a Redis Cluster hash tag
       instance_(random_uuid()),
       times_(times),
+      create_(kCreate),
       push_(kPush),
       take_(kTake),
       acknowledge_(kAcknowledge),
       clear_(kClear),
       elect_leader_(kElectLeader),
+      resign_(kResign),
       requeue_(kRequeue),
       fork_guard_([this] { reset_in_child(); }) {
   start_heartbeat();
@@ -154,10 +171,7 @@ RedisQueueStore::~RedisQueueStore() {
     changed_.notify_all();
   }
   heartbeat_thread_.join();
-  (void)call({"DEL", alive_key(instance_)});
-  const std::string leader = prefix_ + "recovery:leader";
-  const auto is_leader = call({"GET", leader});
-  if (is_leader && is_leader->text.view() == instance_) (void)call({"DEL", leader});
+  (void)run(resign_, "", {alive_key(instance_), prefix_ + "recovery:leader"}, {instance_});
 }
 
 std::string RedisQueueStore::key(std::string_view queue, std::string_view suffix) const {
@@ -186,11 +200,11 @@ Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_vi
 }
 
 Result<void> RedisQueueStore::create(std::string_view queue) {
-  const auto added = call({"SADD", prefix_ + "names", queue});
-  if (!added) return std::unexpected(added.error());
-  if (added->integer == 0) return queue_already_exists(queue);
-  const std::string now = std::to_string(now_secs());
-  return drop_value(call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now}));
+  const auto created = run(create_, queue, {prefix_ + "names", key(queue, "meta")},
+                           {std::string(queue), std::to_string(now_secs()), random_uuid()});
+  if (!created) return std::unexpected(created.error());
+  if (created->integer == 0) return queue_already_exists(queue);
+  return {};
 }
 
 Result<std::vector<std::string>> RedisQueueStore::names() {

@@ -72,11 +72,13 @@ class RedisQueueStore final : public QueueStore {
   const std::string prefix_;  // common prefix of all keys
   std::string instance_;      // UUID; changes only during fork()
   const Times times_;
+  const RedisScript create_;
   const RedisScript push_;
   const RedisScript take_;
   const RedisScript acknowledge_;
   const RedisScript clear_;
   const RedisScript elect_leader_;
+  const RedisScript resign_;
   const RedisScript requeue_;
   Mutex mutex_;
   CondVar changed_;
