@@ -68,7 +68,7 @@ AsyncLocks::~AsyncLocks() {
     const ForkSafeLock lock(registry().mutex);
     registry().all.erase(this);
   }
-  without_gil([&] { stop(); });
+  without_gil_or_signals([&] { stop(); });
   std::list<Waiter> pending;
   {
     const MutexLock lock(mutex_);
@@ -192,13 +192,15 @@ Deadline AsyncLocks::try_all() {
 void AsyncLocks::run() {
   // Releases in other processes send no notification.
   const int64_t poll_ms = leases_.has_store() ? kStorePollMs : kIdlePollMs;
+  const auto is_stopping = [this] {
+    const MutexLock lock(mutex_);
+    return stopping_;
+  };
+  const InterruptScope until_stopped(is_stopping);
   while (true) {
     const uint64_t seen = leases_.changes();
     const Deadline next = try_all();
-    {
-      const MutexLock lock(mutex_);
-      if (stopping_) return;
-    }
+    if (is_stopping()) return;
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
     leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
   }

@@ -19,8 +19,8 @@ class AsyncLocks;  // see async_locks.h
 struct BoundClient {
   BoundClient() = default;
   ~BoundClient() {
-    async_locks.reset();                   // its thread uses the client
-    without_gil([&] { client.reset(); });  // waits for the cache's pending work
+    async_locks.reset();                              // its thread uses the client
+    without_gil_or_signals([&] { client.reset(); });  // waits for the cache's pending work
   }
   BoundClient(const BoundClient&) = delete;
   BoundClient& operator=(const BoundClient&) = delete;

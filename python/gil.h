@@ -1,14 +1,19 @@
 // without_gil(): runs a function that may block with the GIL released.
 //
+// While the function waits on the main thread, Python's signal handlers run, as they do during a system call (PEP 475).
+// If a handler raises an exception, such as KeyboardInterrupt, the function is interrupted (ragfs/base/interrupt.h).
+// Its result is discarded, and the exception is thrown. Otherwise the function continues.
 // Cache hits in memory do not use it, because they finish before another thread could take the GIL.
 // Thread-safety: must be called with the GIL, and returns with it.
 #pragma once
 
-#include <Python.h>
 #include <cxxabi.h>
+#include <pybind11/pybind11.h>
 #include <unistd.h>
 
 #include <type_traits>
+
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs::python {
 
@@ -22,8 +27,9 @@ inline void take_gil(PyThreadState* state) {
   }
 }
 
+// For destructors, which must not throw: signal handlers run after the function has returned.
 template <typename Function>
-auto without_gil(const Function& function) {
+auto without_gil_or_signals(const Function& function) {
   PyThreadState* const state = PyEval_SaveThread();
   try {
     if constexpr (std::is_void_v<decltype(function())>) {
@@ -37,6 +43,29 @@ auto without_gil(const Function& function) {
   } catch (...) {
     take_gil(state);
     throw;
+  }
+}
+
+// Runs the pending signal handlers. Call it without the GIL. Returns true if a handler raised an exception, which is
+// then the thread's current exception.
+inline bool run_signal_handlers(PyThreadState* state) {
+  if (::gettid() != ::getpid()) return false;  // only the main thread runs handlers, so others need not take the GIL
+  take_gil(state);
+  const bool raised = PyErr_CheckSignals() != 0;
+  PyEval_SaveThread();
+  return raised;
+}
+
+template <typename Function>
+auto without_gil(const Function& function) {
+  const InterruptScope scope([state = PyThreadState_Get()] { return run_signal_handlers(state); });
+  if constexpr (std::is_void_v<decltype(function())>) {
+    without_gil_or_signals(function);
+    if (scope.interrupted()) throw pybind11::error_already_set();
+  } else {
+    auto result = without_gil_or_signals(function);
+    if (scope.interrupted()) throw pybind11::error_already_set();
+    return result;
   }
 }
 

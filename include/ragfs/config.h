@@ -63,6 +63,7 @@ struct SqlSection {
   std::string tls = "prefer";
   std::string ca_file;
   int64_t connect_timeout_ms = 5'000;
+  int64_t stall_timeout_ms = 20'000;
   int64_t pool_size = 8;
   int64_t busy_timeout_ms = 5'000;
   uint64_t max_file_bytes = 5ULL << 20;

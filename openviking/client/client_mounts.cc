@@ -16,7 +16,9 @@ namespace {
 // process that cannot write there continues without it.
 Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
-  if (file_system.stat(Context(), guard)) return {};
+  const Result<FileInfo> existing = file_system.stat(Context(), guard);
+  if (existing) return {};
+  if (existing.error().code == ErrorCode::timeout) return std::unexpected(existing.error());
   Result<void> created = file_system.create(Context(), guard);
   const bool is_harmless =
       !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only);

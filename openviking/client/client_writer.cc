@@ -16,6 +16,13 @@ std::unexpected<ClientError> not_found_error(std::string_view path) {
   return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
 }
 
+// For a stat whose other errors are ignored: the next request to a silent backend would wait just as long again.
+bool timed_out(const Result<FileInfo>& info) { return !info && info.error().code == ErrorCode::timeout; }
+
+std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
+  return std::unexpected(to_client_error(info.error(), "", ClientOp::stat));
+}
+
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace
@@ -69,6 +76,7 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
   const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  if (timed_out(info)) return timeout_error(info);
   if (info && info->is_dir() && location.plugin() != "queuefs") {
     return to_client_result(Result<void>(fail(ErrorCode::is_a_directory, std::string(location.in_mount().text()))),
                             location, ClientOp::touch);
@@ -76,6 +84,7 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
   auto touched = lock_and_touch(ctx, location);
   // If upstream cannot create the file, it tries to read and rewrite it, and reports the error of that read.
   if (touched || info || location.plugin() == "queuefs") return touched;
+  if (touched.error().type == "AGFSTimeoutError" || touched.error().type == "AGFSNetworkError") return touched;
   return not_found_error(location.in_mount().text());
 }
 
@@ -101,6 +110,7 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
   const bool is_control = location.mount.file_system->traits().control;
   if (!recursive && !is_control) {
     const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
+    if (timed_out(existing)) return timeout_error(existing);
     if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
@@ -118,6 +128,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   ResolvedPath target;
   if (auto resolved = resolver_.resolve(to, ClientOp::rename, target); !resolved) return resolved;
   const auto source_info = source.mount.file_system->stat(ctx, source.in_mount());
+  if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
   const bool crosses_mounts = source.mount.path != target.mount.path;
   if (crosses_mounts && source.mount.file_system->traits().control) {
@@ -158,6 +169,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   if (source.path == target.path) return true;
   if (source.mount.path != target.mount.path) return false;
   const auto info = source.mount.file_system->stat(ctx, source.in_mount());
+  if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
   auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, is_file);
   if (!guard && !is_file && guard.error().type == "AGFSNotFoundError") {

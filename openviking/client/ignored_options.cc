@@ -45,12 +45,13 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
   }
   if (type == "sqlfs") {
     if (sqlite || !backend.is_string() || !is_set("backend")) return {.strings = {"backend", "db_path"}};
-    return {.strings = {"backend", "host", "user", "password", "database"}, .integers = {"port"}};
+    return {.strings = {"backend", "host", "user", "password", "database"}, .integers = {"port", "stall_timeout_ms"}};
   }
   if (type != "s3fs") return {};
   BackendOptions s3{
       .strings = {"bucket", "region", "endpoint", "prefix", "normalize_encoding_chars", "directory_marker_mode"},
-      .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"}};
+      .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"},
+      .integers = {"stall_timeout_ms"}};
   if (is_set("access_key_id") && is_set("secret_access_key")) {
     s3.strings.insert(s3.strings.end(), {"access_key_id", "secret_access_key", "session_token"});
   }

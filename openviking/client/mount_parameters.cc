@@ -99,6 +99,7 @@ Result<void> parse_sqlfs(const Json& parameters, SqlSection& sql) {
   }
   sql.backend = backend == "postgresql" ? "postgresql" : "mariadb";
   if (auto read = read_integer(parameters, "port", sql.port); !read) return read;
+  if (auto read = read_integer(parameters, "stall_timeout_ms", sql.stall_timeout_ms); !read) return read;
   read_text(parameters, "host", sql.host);
   read_text(parameters, "user", sql.user);
   read_text(parameters, "password", sql.given_password);
@@ -159,7 +160,9 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_redis, Moun
   if (type == "sqlfs") return parse_sqlfs(parameters, mount.sql);
   if (type == "s3fs") {
     parse_s3fs(parameters, mount.s3);
-  } else if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
+    return read_integer(parameters, "stall_timeout_ms", mount.s3.stall_timeout_ms);
+  }
+  if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
     return fail(ErrorCode::plugin, fmt::format("Plugin '{}' not registered", type));
   }
   return {};

@@ -103,6 +103,8 @@ DeferFork::DeferFork() noexcept {
   ++barrier.deferring;
 }
 
+bool DeferFork::is_active() noexcept { return defer_depth > 0; }
+
 DeferFork::~DeferFork() {
   if (--defer_depth > 0) return;
   ForkBarrier& barrier = fork_state().barrier;

@@ -26,6 +26,8 @@ class DeferFork {
   DeferFork(const DeferFork&) noexcept : DeferFork() {}
   DeferFork& operator=(const DeferFork&) = delete;
   ~DeferFork();
+  // Whether this thread is inside a scope.
+  static bool is_active() noexcept;
 };
 
 // Calls `in_child` in every descendant before fork() returns there, and `before_fork` in the process that forks. No

@@ -1,5 +1,6 @@
 #include "ragfs/cache/batch_reader.h"
 
+#include <atomic>
 #include <deque>
 #include <map>
 #include <utility>
@@ -10,6 +11,24 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the cache or was served from memory
+
+// Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
+// without being tried. Otherwise a silent server would cost one timeout per item.
+template <typename T, typename Load>
+void load_all(ReadExecutor& executor, const std::vector<size_t>& indices, std::vector<Result<T>>& results,
+              const Load& load) {
+  constexpr int kMaxTimeouts = 4;
+  std::atomic<int> timeouts{0};
+  executor.for_each(indices.size(), [&](size_t n) {
+    Result<T>& result = results[indices[n]];
+    if (timeouts >= kMaxTimeouts) {
+      result = fail(ErrorCode::timeout, "not read, because other reads of the same batch timed out");
+      return;
+    }
+    load(indices[n]);
+    if (!result && result.error().code == ErrorCode::timeout) ++timeouts;
+  });
+}
 
 }  // namespace
 
@@ -75,8 +94,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       for_backend.push_back(i);
     }
   }
-  executor_.for_each(for_backend.size(), [&](size_t n) {
-    const size_t i = for_backend[n];
+  load_all(executor_, for_backend, results, [&](size_t i) {
     if (slots[i] == kNoSlot) {
       results[i] = reads_.read(ctx, paths[i], 0, 0);
       return;
@@ -129,8 +147,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
     if (files[i] == kNoSlot) continue;
     if (lookups.needs_revalidation(files[i]) || !serve(i, lookups.hit(files[i]))) for_backend.push_back(i);
   }
-  executor_.for_each(for_backend.size(), [&](size_t n) {
-    const size_t i = for_backend[n];
+  load_all(executor_, for_backend, results, [&](size_t i) {
     if (files[i] != kNoSlot && lookups.needs_revalidation(files[i])) {
       const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
       if (serve(i, file ? &*file : nullptr)) return;
@@ -177,8 +194,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
       for_backend.push_back(i);
     }
   }
-  executor_.for_each(for_backend.size(), [&](size_t n) {
-    const size_t i = for_backend[n];
+  load_all(executor_, for_backend, results, [&](size_t i) {
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
       results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, MountPath(mount_, paths[i]))) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/range_check.h"
 #include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/jitter.h"
@@ -76,7 +77,7 @@ Result<GuardedProvider::Slot> GuardedProvider::acquire_slot(Deadline deadline) {
   if (in_process_) return Slot(nullptr);
   MutexLock lock(mutex_);
   while (active_calls_ >= config_.concurrency) {
-    if (!slot_free_.wait_until(mutex_, deadline) && active_calls_ >= config_.concurrency) {
+    if (!wait_interruptibly(slot_free_, mutex_, deadline) && active_calls_ >= config_.concurrency) {
       errors_[static_cast<size_t>(ErrorCode::would_block)].fetch_add(1, std::memory_order_relaxed);
       return fail(ErrorCode::would_block,
                   fmt::format("cache provider '{}': too many concurrent calls; the limit is sdk_concurrency", name()));

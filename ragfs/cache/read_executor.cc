@@ -1,8 +1,11 @@
 #include "ragfs/cache/read_executor.h"
 
 #include <algorithm>
+#include <optional>
 #include <system_error>
 #include <utility>
+
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs {
 
@@ -42,6 +45,7 @@ void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& wor
   auto batch = std::make_shared<Batch>();
   batch->work = &work;
   batch->count = count;
+  batch->caller = InterruptScope::current();
   {
     MutexLock lock(mutex_);
     request_workers(batch, std::min(width_, count) - 1);
@@ -49,6 +53,9 @@ void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& wor
   batch->run_items();
   MutexLock lock(mutex_);
   std::erase(tickets_, batch);
+  while (batch->workers > 0 && wait_interruptibly(worker_finished_, mutex_, Deadline::never())) {
+  }
+  // After an interrupt, the workers still use `work` until they have noticed it too.
   while (batch->workers > 0) worker_finished_.wait_until(mutex_, Deadline::never());
 }
 
@@ -72,7 +79,11 @@ std::shared_ptr<ReadExecutor::Batch> ReadExecutor::next_batch(const std::shared_
 
 void ReadExecutor::run() {
   std::shared_ptr<Batch> batch;
-  while ((batch = next_batch(batch)) != nullptr) batch->run_items();
+  while ((batch = next_batch(batch)) != nullptr) {
+    std::optional<InterruptScope> scope;
+    if (batch->caller != nullptr) scope.emplace([caller = batch->caller] { return caller->interrupted(); });
+    batch->run_items();
+  }
 }
 
 }  // namespace ragfs

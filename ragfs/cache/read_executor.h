@@ -13,6 +13,7 @@
 #include <memory>
 #include <vector>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 
@@ -38,6 +39,7 @@ class ReadExecutor {
   struct Batch {
     const std::function<void(size_t)>* work = nullptr;
     size_t count = 0;
+    const InterruptScope* caller = nullptr;  // its interrupt also applies to the workers
     std::atomic<size_t> next{0};
     size_t workers = 0;  // workers running this batch; guarded by mutex_
     void run_items() {

@@ -236,6 +236,7 @@ const std::vector<Row>& rows() {
       {sql + "tls", "verify", "verify", "on", "one of off, prefer, require, verify", ""},
       {sql + "ca_file", "/ca", "\"/ca\"", "[]", "a list is not allowed", ""},
       {sql + "connect_timeout_ms", "10", "10", "0", "an integer from 1", ""},
+      {sql + "stall_timeout_ms", "10", "10", "0", "an integer from 1", ""},
       {sql + "pool_size", "2", "2", "0", "an integer from 1 to 1024", ""},
       {sql + "busy_timeout_ms", "0", "0", "-1", "an integer from 0", ""},
       {sql + "max_file_bytes", "64MiB", "67108864", "2GiB", "a size from 1 to 1073741824", ""},

@@ -40,6 +40,10 @@ const Section& sql_fields() {
           field("connect_timeout_ms", &SqlSection::connect_timeout_ms)
               .help("Time limit for opening a connection.")
               .range(1, 600'000, "ms"),
+          field("stall_timeout_ms", &SqlSection::stall_timeout_ms)
+              .help("A call fails if the server transfers no data for this long plus `busy_timeout_ms`. Removing or "
+                    "moving a directory may take 15 times as long.")
+              .range(1, kHourMs, "ms"),
           field("pool_size", &SqlSection::pool_size).help("Maximum number of connections.").range(1, 1024),
           field("busy_timeout_ms", &SqlSection::busy_timeout_ms).help(kBusyTimeoutHelp).range(0, kHourMs, "ms"),
           field("max_file_bytes", &SqlSection::max_file_bytes)

@@ -159,7 +159,8 @@ class UnusedKeyRules {
               "without TLS; use an https:// endpoint");
     const bool sqlite = mount.sql.backend == "sqlite";
     unused_if(sqlite,
-              {"sql.port", "sql.password_env", "sql.password_file", "sql.tls", "sql.ca_file", "sql.connect_timeout_ms"},
+              {"sql.port", "sql.password_env", "sql.password_file", "sql.tls", "sql.ca_file", "sql.connect_timeout_ms",
+               "sql.stall_timeout_ms"},
               "with backend sqlite; set backend");
     unused_if(sqlite && mount.sql.db_path.empty(), {"sql.pool_size"}, "on a database in memory; set db_path");
     unused_if(mount.sql.tls != "verify", {"sql.ca_file"}, "unless certificates are verified; set `tls: verify`");

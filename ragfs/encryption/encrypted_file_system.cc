@@ -10,6 +10,7 @@
 #include <thread>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
@@ -146,12 +147,17 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
   Context ctx;
   ctx.deadline = Deadline::in_ms(kTimeoutMs);
   const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
+  if (!guard && is_interrupted()) return std::unexpected(guard.error());
   if (!guard || !is_sealed(guard->view())) return storage;
   return storage_mismatch(backend, "its files are encrypted, and no root key was given");
 }
 
 std::string_view EncryptedFileSystem::account_of(PathView path) const {
   return rule_ == KeyRule::system_account || path.is_root() ? kSystemAccount : first_component(path);
+}
+
+bool EncryptedFileSystem::uses_same_key(PathView a, PathView b) const {
+  return !is_internal_name(a.name()) && !is_internal_name(b.name()) && account_of(a) == account_of(b);
 }
 
 Result<std::string> EncryptedFileSystem::seal(PathView path, std::string_view content) const {
@@ -232,6 +238,7 @@ Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint6
 
 std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView path) {
   const std::optional<Bytes> stored = inner_->try_read(ctx, path);
+  if (is_internal_name(path.name())) return stored;
   if (!stored || stored->size() > kMaxTryReadBytes) return std::nullopt;
   Result<Bytes> content = unseal(ctx, path, *stored);
   if (!content) return std::nullopt;  // read() reports the error
@@ -385,7 +392,7 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
   return results;
 }
 
-Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView from, PathView to) {
+Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView from, PathView to) {
   const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
     const Result<Bytes> stored = inner_->read(uncached, from, 0, 0);
@@ -407,10 +414,12 @@ Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView f
 
 FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
-  if (account_of(from) == account_of(to) || is_internal_name(from.name())) return inner_->rename(ctx, from, to);
+  if (uses_same_key(from, to)) return inner_->rename(ctx, from, to);
   const Result<FileInfo> info = inner_->stat(ctx, from);
   if (!info) return std::unexpected(info.error());
-  if (!info->is_dir()) return move_to_account(ctx, from, to);
+  const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
+  if (!info->is_dir()) return both_plain ? inner_->rename(ctx, from, to) : move_by_rewriting(ctx, from, to);
+  if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to);
   const auto entries = inner_->read_dir(ctx, from);
   if (!entries) return std::unexpected(entries.error());
   if (entries->empty()) return inner_->rename(ctx, from, to);
@@ -421,19 +430,19 @@ FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView fro
 
 FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
-  if (account_of(from) == account_of(to)) return inner_->replace(ctx, from, to);
+  if (uses_same_key(from, to)) return inner_->replace(ctx, from, to);
   return FileSystem::replace(ctx, from, to);  // calls rename(), which re-encrypts
 }
 
 Result<WriteResult> EncryptedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = check_not_guard(to); !allowed) return std::unexpected(allowed.error());
-  if (account_of(from) != account_of(to)) return FileSystem::copy(ctx, from, to);
+  if (!uses_same_key(from, to)) return FileSystem::copy(ctx, from, to);
   return plaintext_copy_result(inner_->copy(ctx, from, to));
 }
 
 std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   const auto can_copy_ciphertext = [&](const CopyItem& item) {
-    return check_not_guard(item.to).has_value() && account_of(item.from) == account_of(item.to);
+    return check_not_guard(item.to).has_value() && uses_same_key(item.from, item.to);
   };
   if (!std::ranges::all_of(items, can_copy_ciphertext)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied = inner_->copy_many(ctx, items);

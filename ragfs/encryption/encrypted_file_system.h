@@ -92,13 +92,15 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys, KeyRule rule);
   Result<void> check_storage();
   std::string_view account_of(PathView path) const;
+  // Whether both files are encrypted, with the same key. Files with an internal name are not encrypted.
+  bool uses_same_key(PathView a, PathView b) const;
   Result<std::string> seal(PathView path, std::string_view content) const;
   Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored) const;
   // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
   // file unchanged. Errors: would_block after too many attempts.
   Result<bool> read_modify_write(const Context& ctx, PathView path, const Transform& transform);
-  // Moves a file by writing a re-encrypted copy and removing the source. Retries if the source changes meanwhile.
-  Result<void> move_to_account(const Context& ctx, PathView from, PathView to);
+  // Moves a file by writing its content to `to` and removing the source. Retries if the source changes meanwhile.
+  Result<void> move_by_rewriting(const Context& ctx, PathView from, PathView to);
 
   const std::shared_ptr<const KeyRing> keys_;
   const KeyRule rule_;

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/fs/ignore_rules.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
@@ -141,7 +142,7 @@ class Grep {
     LineSearch search(pattern_, options, std::string(label), matches_left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
-      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, path);
+      if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
       Result<Bytes> chunk = source_.read(path, offset, kChunkBytes);
       if (!chunk) {
         const bool skip = path != root_ && (was_removed(chunk.error()) || skip_if_unreadable(chunk.error()));

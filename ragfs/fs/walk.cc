@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -68,7 +69,7 @@ class Walker {
 
   // Lists `dir` and pushes a frame for it. Skips a subdirectory that no longer exists.
   Result<void> push_directory(PathView dir) {
-    if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, dir);
+    if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, dir);
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {
       if (!frames_.empty() && is_absence(entries.error().code)) return {};

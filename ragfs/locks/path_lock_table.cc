@@ -24,6 +24,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {
@@ -322,7 +323,7 @@ void PathLockTable::State::remove_batch(std::unique_ptr<Batch> batch) {
 
 Result<void> PathLockTable::State::wait(Batch& batch, Deadline deadline) {
   while (!batch.granted) {
-    if (batch.wakeup.wait_until(mutex, deadline) || batch.granted) continue;
+    if (wait_interruptibly(batch.wakeup, mutex, deadline) || batch.granted) continue;
     counts.waiting -= batch.used;
     ++counts.timeouts_total;
     return fail(ErrorCode::timeout, "path lock");

@@ -202,7 +202,8 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
                    .database = section.database,
                    .tls = section.tls,
                    .ca_file = section.ca_file,
-                   .connect_timeout_ms = section.connect_timeout_ms};
+                   .connect_timeout_ms = section.connect_timeout_ms,
+                   .stall_timeout_ms = section.stall_timeout_ms};
   config.pool_size = section.pool_size;
   config.busy_timeout_ms = section.busy_timeout_ms;
   config.max_file_bytes = section.max_file_bytes;

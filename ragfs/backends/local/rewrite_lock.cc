@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "ragfs/backends/local/local_paths.h"
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs {
 namespace {
@@ -36,7 +37,7 @@ Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int
     }
     if (result == 0 || result == -ENOLCK) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
     if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);
-    if (deadline.expired()) {
+    if (deadline.expired() || should_abandon_wait()) {
       return fail(ErrorCode::would_block,
                   fmt::format("{}: the file is locked by another process; try again", path.text()), EAGAIN);
     }

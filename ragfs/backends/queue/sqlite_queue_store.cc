@@ -29,6 +29,7 @@ using sql::Param;
 using sql::QueryResult;
 
 constexpr std::string_view kBegin = "BEGIN IMMEDIATE";
+constexpr int64_t kMaxRecoveryWaitMs = 30'000;
 
 constexpr std::string_view kSchema = R"sql(
 CREATE TABLE IF NOT EXISTS queue_metadata (
@@ -70,7 +71,12 @@ class InUseLock {
   }
   Result<void> lock_shared() {
     if (holds_shared_) return {};
-    const Result<void> locked = take(LOCK_SH);
+    // Another process has the lock exclusively while it migrates and recovers the database.
+    const Result<void> locked = sql::retry_while_busy(Deadline::in_ms(kMaxRecoveryWaitMs), [&]() -> Result<void> {
+      const Result<void> taken = take(LOCK_SH | LOCK_NB);
+      if (taken || taken.error().sys_errno != EWOULDBLOCK) return taken;
+      return fail(ErrorCode::would_block, path_ + " is held by another process that is still starting; try again");
+    });
     if (locked) holds_shared_ = true;
     return locked;
   }
@@ -129,7 +135,9 @@ class SqliteQueueStore final : public QueueStore {
                                  std::initializer_list<Param> params) {
     return connection.run(statement, {params.begin(), params.size()}, Deadline::never());
   }
-  Deadline busy_deadline() const { return Deadline::in_ms(config_.busy_timeout_ms); }
+  // Runs `operation`, and repeats it while the database is busy.
+  template <typename Operation>
+  std::invoke_result_t<Operation, Connection&> with_connection(bool for_writing, Operation operation);
   // Runs one read-only statement.
   Result<QueryResult> query(std::string_view statement, std::initializer_list<Param> params);
   // Runs `operation` in a transaction and commits if it succeeds.
@@ -153,23 +161,34 @@ Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig&
   return std::unique_ptr<Connection>(std::move(*opened));
 }
 
+template <typename Operation>
+std::invoke_result_t<Operation, Connection&> SqliteQueueStore::with_connection(bool for_writing, Operation operation) {
+  const Deadline busy_end = Deadline::in_ms(config_.busy_timeout_ms);
+  return sql::retry_while_busy(busy_end, [&]() -> std::invoke_result_t<Operation, Connection&> {
+    auto connection = pool_.take(busy_end, for_writing);
+    if (!connection) return std::unexpected(std::move(connection.error()));
+    return operation(**connection);
+  });
+}
+
 Result<QueryResult> SqliteQueueStore::query(std::string_view statement, std::initializer_list<Param> params) {
-  auto connection = pool_.take(busy_deadline(), false);
-  if (!connection) return std::unexpected(std::move(connection.error()));
-  return run(**connection, statement, params);
+  return with_connection(/*for_writing=*/false,
+                         [&](Connection& connection) { return run(connection, statement, params); });
 }
 
 template <typename Operation>
 std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation) {
-  auto connection = pool_.take(busy_deadline(), true);
-  if (!connection) return std::unexpected(std::move(connection.error()));
-  auto transaction = sql::Transaction::begin(**connection, kBegin, Deadline::never());
-  if (!transaction) return std::unexpected(std::move(transaction.error()));
-  auto result = operation(**connection);
-  if (!result) return result;
-  RAGFS_PAUSE_POINT("queue.before_commit");
-  if (auto done = transaction->commit(Deadline::never()); !done) return std::unexpected(std::move(done.error()));
-  return result;
+  return with_connection(/*for_writing=*/true,
+                         [&](Connection& connection) -> std::invoke_result_t<Operation, Connection&> {
+                           auto transaction = sql::Transaction::begin(connection, kBegin, Deadline::never());
+                           if (!transaction) return std::unexpected(std::move(transaction.error()));
+                           auto result = operation(connection);
+                           if (!result) return result;
+                           RAGFS_PAUSE_POINT("queue.before_commit");
+                           if (auto done = transaction->commit(Deadline::never()); !done)
+                             return std::unexpected(std::move(done.error()));
+                           return result;
+                         });
 }
 
 // Adds the columns for at-least-once delivery, which older files lack.
@@ -195,17 +214,16 @@ Result<void> add_missing_columns(Connection& connection) {
 }
 
 Result<void> SqliteQueueStore::prepare(bool recover) {
-  {
-    auto connection = pool_.take(busy_deadline(), true);
-    if (!connection) return std::unexpected(std::move(connection.error()));
-    const auto pages = run(**connection, "PRAGMA page_count", {});
+  const Result<void> in_wal_mode = with_connection(/*for_writing=*/true, [](Connection& connection) -> Result<void> {
+    const auto pages = run(connection, "PRAGMA page_count", {});
     if (!pages) return std::unexpected(pages.error());
     // auto_vacuum can be enabled only before the first table is created.
     const bool is_new = pages->rows.front().front().number == 0;
     const std::string_view pragmas =
         is_new ? "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL" : "PRAGMA journal_mode = WAL";
-    if (auto ready = (*connection)->script(pragmas, Deadline::never()); !ready) return ready;
-  }
+    return connection.script(pragmas, Deadline::never());
+  });
+  if (!in_wal_mode) return in_wal_mode;
   return transact([&](Connection& connection) -> Result<void> {
     if (auto done = connection.script(kSchema, Deadline::never()); !done) return done;
     if (auto done = add_missing_columns(connection); !done) return done;

@@ -86,15 +86,18 @@ Result<S3Response> Bucket::send(const Context& ctx, S3Request request) const {
 void Bucket::send_all(const Context& ctx, size_t count, const std::function<S3Request(size_t)>& make_request,
                       const std::function<void(size_t, Result<S3Response>)>& on_response) const {
   if (count == 0) return;
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
-  if (!group) {
-    for (size_t i = 0; i < count; ++i) on_response(i, std::unexpected(group.error()));
-    return;
-  }
-  (void)run_requests(*group, count, make_request, [&](size_t i, Result<S3Response> response) -> Result<void> {
+  size_t answered = 0;
+  const auto answer = [&](size_t i, Result<S3Response> response) -> Result<void> {
+    // A timeout ends the batch. Otherwise a silent server would cost one timeout per request.
+    Result<void> status;
+    if (!response && response.error().code == ErrorCode::timeout) status = std::unexpected(response.error());
     on_response(i, std::move(response));
-    return {};
-  });
+    ++answered;
+    return status;
+  };
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
+  const Result<void> sent = group ? run_requests(*group, count, make_request, answer) : std::unexpected(group.error());
+  for (size_t i = answered; i < count; ++i) on_response(i, std::unexpected(sent.error()));
 }
 
 Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {

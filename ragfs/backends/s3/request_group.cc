@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 #include <deque>
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 
@@ -14,6 +15,7 @@ namespace {
 constexpr int64_t kInitialBackoffMs = 50;
 constexpr int64_t kMaxBackoffMs = 5'000;
 constexpr int64_t kSlowTimeoutFactor = 15;     // multiplies the stall timeout of is_slow requests
+constexpr int kMaxStalledAttempts = 2;         // each one takes a whole stall timeout
 constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
 
 // Exponential backoff. Half of the delay is random, so that callers that failed together do not retry together.
@@ -88,6 +90,7 @@ struct RequestGroup::PendingRequest {
   std::string body_sha256;
   std::shared_ptr<const Credentials> signed_with;
   int attempt = 0;
+  int stalled_attempts = 0;
   bool auth_corrected = false;
   bool in_flight = false;
   bool has_unknown_attempt = false;
@@ -229,7 +232,9 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
 void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
   const int64_t wait_ms = std::max(backoff_ms(pending.attempt), min_delay_ms);
-  if (pending.attempt >= endpoint_->config.attempts || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
+  const bool exhausted =
+      pending.attempt >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
+  if (exhausted || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
     error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
     pending.result = std::unexpected(std::move(error));
     return;
@@ -256,6 +261,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     case HttpFault::lost:
     case HttpFault::stalled:
       ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
+      if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
       pending.has_unknown_attempt = true;
       const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
       return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
@@ -297,7 +303,7 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   const auto it = pending_.find(id);
   PendingRequest& pending = *it->second;
   while (!pending.result) {
-    if (deadline_.expired()) {
+    if (deadline_.expired() || should_abandon_wait()) {
       const std::string description = "s3 " + describe_request(pending.request);
       pending.result = fail(pending.attempt == 0 ? ErrorCode::would_block : ErrorCode::timeout,
                             fmt::format("{}: no response before the deadline", description));
@@ -305,7 +311,7 @@ Result<S3Response> RequestGroup::wait(size_t id) {
     }
     // At the concurrency limit, a due request cannot be sent until another one finishes.
     const bool full = in_flight_ >= max_parallel();
-    const Deadline until = full ? deadline_ : Deadline::at_ns(next_due_ns());
+    const Deadline until = next_interrupt_check(full ? deadline_ : Deadline::at_ns(next_due_ns()));
     for (auto& done : session_->wait(until)) finish(*pending_.at(done.id), std::move(done.response));
     send_due();
   }

@@ -10,6 +10,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
@@ -85,7 +86,17 @@ FileInfo SqlEntry::info(std::string_view name) const {
 
 Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::span<const Param> params) {
   RAGFS_PAUSE_POINT("sql.statement");
-  auto result = connection_.run(statement, params, deadline_);
+  if (should_abandon_wait()) return checked(path, fail(ErrorCode::timeout, "interrupted"));
+  return checked(path, connection_.run(statement, params, deadline_));
+}
+
+Result<QueryResult> FileTable::run_bulk(PathView path, std::string_view statement,
+                                        std::initializer_list<Param> params) {
+  RAGFS_PAUSE_POINT("sql.statement");
+  return checked(path, connection_.run_bulk(statement, {params.begin(), params.size()}, deadline_));
+}
+
+Result<QueryResult> FileTable::checked(PathView path, Result<QueryResult> result) {
   if (result) return result;
   Error error = std::move(result.error());
   failed_ = true;
@@ -304,7 +315,7 @@ Result<void> FileTable::put_parts(PathView path, int64_t owner, std::string_view
 }
 
 Result<void> FileTable::drop_parts(PathView path, int64_t owner) {
-  return drop_value(run(path, "DELETE FROM file_parts WHERE owner = ?", {owner}));
+  return drop_value(run_bulk(path, "DELETE FROM file_parts WHERE owner = ?", {owner}));
 }
 
 Result<void> FileTable::set_mode(PathView path, uint32_t mode) {
@@ -331,7 +342,7 @@ Result<void> FileTable::erase_below(PathView dir) {
   for (const std::string_view statement :
        {"DELETE FROM file_parts WHERE owner IN (SELECT parts FROM files WHERE parts <> 0 AND path > ? AND path < ?)",
         "DELETE FROM files WHERE path > ? AND path < ?"}) {
-    auto erased = run(dir, statement, {range.first, range.end});
+    auto erased = run_bulk(dir, statement, {range.first, range.end});
     if (!erased) return std::unexpected(std::move(erased.error()));
   }
   return {};
@@ -349,7 +360,7 @@ Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
   const SubtreeRange range(from);
   if (to.text().size() > old.size()) {
     const auto longest = static_cast<int64_t>(dialect_.max_path_bytes - (to.text().size() - old.size()));
-    const auto too_long = run(
+    const auto too_long = run_bulk(
         from, fmt::format("SELECT 1 FROM files WHERE path > ? AND path < ? AND {} > ? LIMIT 1", dialect_.path_bytes),
         {range.first, range.end, longest});
     if (!too_long) return std::unexpected(too_long.error());
@@ -357,8 +368,8 @@ Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
     }
   }
-  moved = run(from, fmt::format("UPDATE files SET path = {} WHERE path > ? AND path < ?", dialect_.moved_path),
-              {to.text(), rest, range.first, range.end});
+  moved = run_bulk(from, fmt::format("UPDATE files SET path = {} WHERE path > ? AND path < ?", dialect_.moved_path),
+                   {to.text(), rest, range.first, range.end});
   return drop_value(moved);
 }
 

@@ -85,6 +85,11 @@ class FileTable {
  private:
   Result<sql::QueryResult> run(PathView path, std::string_view statement, std::span<const sql::Param> params);
   Result<sql::QueryResult> run(PathView path, std::string_view statement, std::initializer_list<sql::Param> params);
+  // For statements whose duration grows with the data; see Connection::run_bulk().
+  Result<sql::QueryResult> run_bulk(PathView path, std::string_view statement,
+                                    std::initializer_list<sql::Param> params);
+  // Records a failure, and adds `path` to its message.
+  Result<sql::QueryResult> checked(PathView path, Result<sql::QueryResult> result);
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);
   Result<void> drop_parts(PathView path, int64_t owner);

@@ -21,6 +21,8 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
   const auto probe =
       connection.run("SELECT dir, version, parts, mod_nanos, data FROM files WHERE path = ''", {}, Deadline::never());
   if (!probe) {
+    const ErrorCode code = probe.error().code;
+    if (code == ErrorCode::timeout || code == ErrorCode::network) return std::unexpected(probe.error());
     return fail(ErrorCode::config,
                 fmt::format("the table `files` was not created by sqlfs: {}", probe.error().message));
   }

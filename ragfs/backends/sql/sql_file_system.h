@@ -16,7 +16,9 @@
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/backends/sql/file_table.h"
 #include "ragfs/backends/sql/sql_config.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clients/sql/pool.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 #include "ragfs/clock.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
@@ -84,6 +86,14 @@ class SqlFileSystem final : public FileSystem {
                 sql::Pool::Open open)
       : config_(config), clock_(clock), dialect_(dialect), pool_(pool, std::move(open)) {}
 
+  Deadline busy_deadline(Deadline deadline) const {
+    return Deadline::earlier(deadline, Deadline::in_ms(config_.busy_timeout_ms));
+  }
+  // Creates or migrates the tables, and sets the traits that depend on the database.
+  Result<void> prepare_database();
+  // Repeats a failed `attempt(bool& conflict)` if it sets `conflict`, and while an SQLite database is busy.
+  template <typename Attempt>
+  auto with_retries(const Context& ctx, const Attempt& attempt);
   // Runs `operation` without a transaction, and retries it on conflicts.
   template <typename Operation>
   std::invoke_result_t<Operation, FileTable&> query(const Context& ctx, Operation operation);
@@ -109,43 +119,60 @@ class SqlFileSystem final : public FileSystem {
   sql::Pool pool_;
 };
 
+template <typename Attempt>
+auto SqlFileSystem::with_retries(const Context& ctx, const Attempt& attempt) {
+  const Deadline busy_end = busy_deadline(ctx.deadline);
+  for (int conflicts = 0;;) {
+    bool conflict = false;
+    auto result = attempt(conflict);
+    if (result) return result;
+    if (result.error().code == ErrorCode::would_block && config_.database == SqlConfig::Database::sqlite) {
+      if (sql::may_retry_busy(busy_end)) continue;
+    } else if (!conflict && result.error().code != ErrorCode::would_block) {
+      return result;
+    } else if (conflict && ++conflicts < kMaxAttempts && !ctx.deadline.expired() && !is_interrupted()) {
+      continue;
+    }
+    result = std::unexpected(conflict_to_timeout(std::move(result.error())));
+    return result;
+  }
+}
+
 template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlFileSystem::query(const Context& ctx, Operation operation) {
-  for (int attempt = 1;; ++attempt) {
+  return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
     auto connection = pool_.take(ctx.deadline, false);
     if (!connection) return std::unexpected(std::move(connection.error()));
     FileTable table(**connection, dialect_, ctx.deadline);
     auto result = operation(table);
-    if (result || !table.had_conflict() || attempt == kMaxAttempts || ctx.deadline.expired()) return result;
-  }
+    conflict = table.had_conflict();
+    return result;
+  });
 }
 
 template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlFileSystem::transact(const Context& ctx, TreeLock tree_lock,
                                                                     Operation operation) {
-  for (int attempt = 1;; ++attempt) {
+  return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
     auto connection = pool_.take(ctx.deadline, true);
     if (!connection) return std::unexpected(std::move(connection.error()));
     const std::string_view begin = tree_lock == TreeLock::shared ? dialect_.begin : dialect_.begin_exclusive;
     auto transaction = sql::Transaction::begin(**connection, begin, ctx.deadline);
     if (!transaction) {
-      if (transaction.error().code == ErrorCode::network && attempt < kMaxAttempts) continue;  // a stale connection
-      return std::unexpected(conflict_to_timeout(std::move(transaction.error())));
+      conflict = transaction.error().code == ErrorCode::network;  // a stale connection
+      return std::unexpected(std::move(transaction.error()));
     }
     FileTable table(**connection, dialect_, ctx.deadline);
-    std::invoke_result_t<Operation, FileTable&> result = operation(table);
-    bool conflict = table.had_conflict();
-    if (result) {
-      auto committed = transaction->commit(ctx.deadline);
-      if (committed) return result;
-      conflict = committed.error().code == ErrorCode::would_block;
-      // The commit may have been applied, or may still be. Callers treat a timeout as an unknown outcome.
-      if (committed.error().code == ErrorCode::network) committed.error().code = ErrorCode::timeout;
-      result = std::unexpected(std::move(committed.error()));
-    }
-    if (!conflict) return result;
-    if (attempt == kMaxAttempts || ctx.deadline.expired()) return std::unexpected(conflict_to_timeout(result.error()));
-  }
+    auto result = operation(table);
+    conflict = table.had_conflict();
+    if (!result) return result;
+    auto committed = transaction->commit(ctx.deadline);
+    if (committed) return result;
+    conflict = committed.error().code == ErrorCode::would_block;
+    // The commit may have been applied, or may still be. Callers treat a timeout as an unknown outcome.
+    if (committed.error().code == ErrorCode::network) committed.error().code = ErrorCode::timeout;
+    return std::unexpected(std::move(committed.error()));
+  });
 }
 
 }  // namespace ragfs

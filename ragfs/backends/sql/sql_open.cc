@@ -107,6 +107,10 @@ Result<void> SqlConfig::validate() const {
     return fail(ErrorCode::config,
                 fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
   }
+  if (server.stall_timeout_ms < 1 || server.stall_timeout_ms > INT32_MAX) {
+    return fail(ErrorCode::config, fmt::format("stall_timeout_ms: {} is not allowed; it must be 1 to {}",
+                                               server.stall_timeout_ms, INT32_MAX));
+  }
   if (max_file_bytes < 1 || max_file_bytes > kMaxFileBytes) {
     return fail(ErrorCode::config,
                 fmt::format("max_file_bytes: {} is not allowed; it must be 1 to {}", max_file_bytes, kMaxFileBytes));
@@ -125,19 +129,23 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
-  auto connection = fs->pool_.take(Deadline::never(), /*for_writing=*/true);
-  if (!connection) return std::unexpected(std::move(connection.error()));
-  auto identity = prepare(config, **connection);
-  if (!identity) return std::unexpected(std::move(identity.error()));
   fs->traits_.type = "sqlfs";
-  fs->traits_.identity = std::move(*identity);
   fs->traits_.listings_prove_absence = true;
   fs->traits_.listings_include_versions = true;
   fs->traits_.process_local = in_memory;
   fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
-  if (auto probed = probe_durability(config, **connection, fs->traits_); !probed)
-    return std::unexpected(probed.error());
+  auto prepared = sql::retry_while_busy(fs->busy_deadline(Deadline::never()), [&] { return fs->prepare_database(); });
+  if (!prepared) return std::unexpected(std::move(prepared.error()));
   return fs;
+}
+
+Result<void> SqlFileSystem::prepare_database() {
+  auto connection = pool_.take(Deadline::never(), /*for_writing=*/true);
+  if (!connection) return std::unexpected(std::move(connection.error()));
+  auto identity = prepare(config_, **connection);
+  if (!identity) return std::unexpected(std::move(identity.error()));
+  traits_.identity = std::move(*identity);
+  return probe_durability(config_, **connection, traits_);
 }
 
 // SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
@@ -146,12 +154,16 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
     return FileSystem::sync(ctx, path);
   }
   if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
-  auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
-  if (!connection) return std::unexpected(std::move(connection.error()));
-  // A checkpoint syncs the log, and then the database.
-  const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
-  if (!result) return std::unexpected(result.error());
-  if (result->rows.front().front().number == 0) return {};  // the first column is 1 if the checkpoint was blocked
+  const Result<void> synced = sql::retry_while_busy(busy_deadline(ctx.deadline), [&]() -> Result<void> {
+    auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
+    if (!connection) return std::unexpected(std::move(connection.error()));
+    // A checkpoint syncs the log, and then the database.
+    const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
+    if (!result) return std::unexpected(result.error());
+    if (result->rows.front().front().number == 0) return {};  // the first column is 1 if the checkpoint was blocked
+    return fail(ErrorCode::would_block, "");
+  });
+  if (synced || synced.error().code != ErrorCode::would_block) return synced;
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
 }
 

@@ -5,6 +5,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/format/listing_codec.h"
@@ -19,6 +20,13 @@ constexpr int64_t kRacyNs = 2'000'000'000;
 
 bool has_aliased_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
+}
+
+// An interrupt concerns only the leader's caller. Followers that receive `cancelled` read the backend themselves.
+template <typename Lead, typename T>
+void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
+  if (!result && is_interrupted()) return lead.publish(fail(ErrorCode::cancelled, "the read was interrupted"));
+  lead.publish(result, aliased);
 }
 
 }  // namespace
@@ -126,7 +134,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
-      if (!mount.root_moved() && !may_be_older && !depends_on_root) return ticket;
+      const bool leader_interrupted = !result && result.error().code == ErrorCode::cancelled;
+      if (!mount.root_moved() && !may_be_older && !depends_on_root && !leader_interrupted) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
   }
@@ -143,7 +152,7 @@ Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline 
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.inflight.follower_timeout_ms));
   MutexLock lock(direct_mutex_);
   while (direct_reads_ >= config_.max_direct_reads) {
-    if (!direct_read_ended_.wait_until(direct_mutex_, until) && direct_reads_ >= config_.max_direct_reads) {
+    if (!wait_interruptibly(direct_read_ended_, direct_mutex_, until) && direct_reads_ >= config_.max_direct_reads) {
       counters_.add(CacheCounter::direct_read_timeout);
       return fail(ErrorCode::timeout, "timed out waiting to read the backend: too many concurrent reads");
     }
@@ -201,7 +210,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   RAGFS_PAUSE_POINT("fill.after_backend_read");
   // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
   const bool aliased = flags_of(content).aliased;
-  if (ticket.lead) ticket.lead->publish(content, aliased);
+  if (ticket.lead) publish_to_followers(*ticket.lead, content, aliased);
   if (!ticket.fill) return content;
   if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
   if (aliased) return content;
@@ -235,7 +244,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   } else {
     listing = std::unexpected(std::move(entries.error()));
   }
-  if (ticket.lead) ticket.lead->publish(listing, aliased);
+  if (ticket.lead) publish_to_followers(*ticket.lead, listing, aliased);
   if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing);
   return listing;
 }

@@ -19,6 +19,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
@@ -68,8 +69,8 @@ class Flight {
     aliased_.store(aliased, std::memory_order_relaxed);
     done_.set();
   }
-  bool wait(Deadline deadline) { return done_.wait_until(deadline); }  // false at the deadline
-  const Result<T>& result() const { return *result_; }                 // valid after wait() has returned true
+  bool wait(Deadline deadline) { return wait_interruptibly(done_, deadline); }  // false at the deadline
+  const Result<T>& result() const { return *result_; }                          // valid after wait() has returned true
   bool aliased() const { return done_.is_set() && aliased_.load(std::memory_order_relaxed); }
 
   // The key's path is valid only while the flight is in the table.

@@ -6,6 +6,7 @@
 #include <random>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/coherence/rules.h"
@@ -188,7 +189,7 @@ void EpochMonitor::wake() {
 
 Result<void> EpochMonitor::wait_until_active(Deadline deadline) {
   const MutexLock lock(mutex_);
-  while (status_.stage == RecoveryStage::bypassed && changed_.wait_until(mutex_, deadline)) {
+  while (status_.stage == RecoveryStage::bypassed && wait_interruptibly(changed_, mutex_, deadline)) {
   }
   if (status_.stage == RecoveryStage::active) return {};
   if (status_.stage == RecoveryStage::bypassed) {

@@ -7,6 +7,7 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
 
@@ -66,7 +67,7 @@ Result<void> ClusterRouter::wait_for_map_locked(Deadline deadline) {
     refresh_if_due_locked();
     if (!owners_.empty()) return {};
     if (failures_ != failures_before) return std::unexpected(error_);
-    if (!refreshed_.wait_until(mutex_, deadline) && owners_.empty() && failures_ == failures_before) {
+    if (!wait_interruptibly(refreshed_, mutex_, deadline) && owners_.empty() && failures_ == failures_before) {
       return fail(ErrorCode::timeout, fmt::format("redis cluster: timed out waiting for the slot map{}{}",
                                                   error_.message.empty() ? "" : "; previous error: ", error_.message));
     }

@@ -6,6 +6,7 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::redis {
@@ -121,7 +122,7 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
       waited_since_ns = Clock::system().monotonic_ns();
       context_.stats.add(Event::pool_waits);
     }
-    if (!opened_.wait_until(mutex_, deadline) && connections_.empty() && failed_openings_ == failed_before) {
+    if (!wait_interruptibly(opened_, mutex_, deadline) && connections_.empty() && failed_openings_ == failed_before) {
       const std::string previous =
           open_error_.message.empty() ? "" : fmt::format("; previous error: {}", open_error_.message);
       // Nothing was sent, but the caller waited until its deadline, so this counts as a server timeout.

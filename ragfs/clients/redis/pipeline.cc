@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 
 namespace ragfs::redis {
@@ -69,7 +70,7 @@ Pipeline::WaitResult Pipeline::wait_or_become_reader(Request& request) {
       reading_ = true;
       return WaitResult::became_reader;
     }
-    if (request.changed_.wait_until(mutex_, request.deadline) || request.done_) continue;
+    if (wait_interruptibly(request.changed_, mutex_, request.deadline) || request.done_) continue;
     fail_all_locked({ErrorCode::timeout, fmt::format("redis {}: timed out waiting for a reply", server())}, &request);
   }
   return WaitResult::done;

@@ -9,32 +9,14 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
-#include <climits>
 #include <cstring>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clients/redis/name_resolver.h"
-#include "ragfs/clock.h"
 
 namespace ragfs::redis {
 namespace {
-
-// Rounds up, so that the last millisecond is not spent in a busy loop.
-int poll_ms(Deadline deadline) {
-  if (deadline.is_never()) return -1;
-  const int64_t ms = (deadline.remaining_ns() + kNsPerMs - 1) / kNsPerMs;
-  return static_cast<int>(std::min<int64_t>(ms, INT_MAX));
-}
-
-bool poll_until(int fd, short events, Deadline deadline) {
-  for (;;) {
-    pollfd at{.fd = fd, .events = events, .revents = 0};
-    const int ready = ::poll(&at, 1, poll_ms(deadline));
-    if (ready > 0) return true;
-    if (ready == 0 || errno != EINTR) return false;
-  }
-}
 
 Result<std::vector<SocketAddress>> addresses_of(const Endpoint& endpoint, Deadline deadline) {
   if (endpoint.path.empty()) return resolve(endpoint.host, endpoint.port, deadline);
@@ -60,7 +42,7 @@ int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socke
     error = errno;
     if (error == EINPROGRESS) {
       socklen_t size = sizeof error;
-      if (!poll_until(fd, POLLOUT, deadline)) {
+      if (!wait_for_socket(fd, POLLOUT, deadline)) {
         error = ETIMEDOUT;
       } else if (::getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0) {
         error = errno;
@@ -118,7 +100,7 @@ Transport::~Transport() {
 void Transport::shut_down() noexcept { ::shutdown(fd_, SHUT_RDWR); }
 
 Result<void> Transport::wait(short events, std::string_view operation, Deadline deadline) const {
-  if (poll_until(fd_, events, deadline)) return {};
+  if (wait_for_socket(fd_, events, deadline)) return {};
   return io_error(operation, ETIMEDOUT);
 }
 

@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -259,7 +261,7 @@ Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
   {
     const MutexLock lock(mutex_);
     while (in_use_ == max_sessions_) {
-      if (!freed_.wait_until(mutex_, deadline) && in_use_ == max_sessions_) {
+      if (!wait_interruptibly(freed_, mutex_, deadline) && in_use_ == max_sessions_) {
         return fail(ErrorCode::would_block,
                     fmt::format("s3: timed out waiting for a session; {} calls are in progress", max_sessions_));
       }

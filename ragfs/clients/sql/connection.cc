@@ -9,8 +9,25 @@ namespace {
 
 // A rollback has its own timeout, because the caller's deadline may already have passed.
 constexpr int64_t kRollbackTimeoutMs = 1'000;
+constexpr int64_t kBulkTimeoutFactor = 15;
 
 }  // namespace
+
+Result<QueryResult> Connection::run_bulk(std::string_view statement, std::span<const Param> params, Deadline deadline) {
+  is_bulk_ = true;
+  Result<QueryResult> result = run(statement, params, deadline);
+  is_bulk_ = false;
+  return result;
+}
+
+Deadline Connection::stall_deadline(int64_t stall_timeout_ms, Deadline deadline) const {
+  return Deadline::earlier(deadline, Deadline::in_ms(stall_timeout_ms * (is_bulk_ ? kBulkTimeoutFactor : 1)));
+}
+
+Error Connection::stall_error(std::string_view server, Deadline deadline) {
+  const char* advice = deadline.expired() ? "" : "; check the server, or raise stall_timeout_ms if it is only slow";
+  return {ErrorCode::timeout, std::string(server) + ": timed out waiting for the server" + advice};
+}
 
 Result<Transaction> Transaction::begin(Connection& connection, std::string_view begin, Deadline deadline) {
   if (auto begun = connection.script(begin, deadline); !begun) {

@@ -43,7 +43,8 @@ class Connection {
   virtual ~Connection() = default;
 
   // Runs one statement. Errors: would_block (lock conflict or deadlock; restart the transaction), already_exists
-  // (duplicate key), timeout, network (connection lost), full, read_only, permission_denied, io.
+  // (duplicate key), timeout (deadline, silent server or interrupt), network (connection lost), full, read_only,
+  // permission_denied, io.
   virtual Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
   // Runs several statements that have no parameters, and discards their results. Errors: as for run().
   virtual Result<void> script(std::string_view statements, Deadline deadline) = 0;
@@ -52,6 +53,19 @@ class Connection {
   virtual bool usable() const = 0;
   // True if the database is a file that this process locks itself. Pool closes such connections before fork().
   virtual bool locks_file() const { return false; }
+
+  // Like run(), for a statement that changes a whole subtree or a large file. The server sends nothing while it works,
+  // so the stall timeout is 15 times as long.
+  Result<QueryResult> run_bulk(std::string_view statement, std::span<const Param> params, Deadline deadline);
+
+ protected:
+  // The end of one wait for the server. Each transfer of data starts a new wait.
+  Deadline stall_deadline(int64_t stall_timeout_ms, Deadline deadline) const;
+  // The error for such a wait that has ended without data. `server` is its URL.
+  static Error stall_error(std::string_view server, Deadline deadline);
+
+ private:
+  bool is_bulk_ = false;
 };
 
 // A transaction that is rolled back on destruction unless it was committed.

@@ -1,13 +1,16 @@
 #include "ragfs/clients/sql/mariadb_connection.h"
 
 #include <errmsg.h>
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <mysqld_error.h>
+#include <poll.h>
 
 #include <algorithm>
 #include <optional>
 #include <utility>
-#include "ragfs/clock.h"
+
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs::sql {
 namespace {
@@ -58,19 +61,68 @@ std::vector<MYSQL_BIND> make_bindings(std::span<const Param> params) {
 
 }  // namespace
 
+// One call into the library, which blocks only in wait(). That callback has no user data, so it finds the call through
+// a thread-local variable.
+class MariadbConnection::Call {
+ public:
+  // While `connecting`, the library may open a new socket at any time, so fork() is admitted only during wait().
+  Call(MariadbConnection& connection, Deadline deadline, bool connecting = false)
+      : connection_(connection), deadline_(deadline), outer_(std::exchange(current_, this)) {
+    if (connecting) defer_fork_.emplace();
+  }
+  ~Call() { current_ = outer_; }
+  Call(const Call&) = delete;
+  Call& operator=(const Call&) = delete;
+
+  // For MARIADB_OPT_IO_WAIT. Returns 1 if the socket is ready, and 0 on timeout.
+  static int wait(my_socket socket, my_bool is_read, int /*timeout*/) {
+    if (current_ == nullptr) return 0;  // the connection is being closed, which must not wait
+    return current_->wait_for(socket, is_read != 0 ? POLLIN : POLLOUT) ? 1 : 0;
+  }
+
+ private:
+  bool wait_for(int socket, short events) {
+    const bool connecting = defer_fork_.has_value();
+    if (connecting) connection_.socket_guard_ = close_on_fork(socket);
+    defer_fork_.reset();
+    const Deadline until =
+        connecting ? deadline_ : connection_.stall_deadline(connection_.stall_timeout_ms_, deadline_);
+    const bool ready = !connection_.timed_out_ && wait_for_socket(socket, events, until);
+    if (connecting) defer_fork_.emplace();
+    if (!ready) connection_.timed_out_ = stall_error(connection_.name_, deadline_);
+    return ready;
+  }
+
+  static constinit inline thread_local Call* current_ = nullptr;
+  MariadbConnection& connection_;
+  const Deadline deadline_;
+  Call* const outer_;  // a signal handler may use another connection during wait()
+  std::optional<DeferFork> defer_fork_;
+};
+
 Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
-  const std::string name = address.text("mysql");
-  std::optional<DeferFork> defer_fork(std::in_place);  // until the socket is known, at most connect_timeout_ms
-  Handle connection(mysql_init(nullptr));
-  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: out of memory", name));
-  MYSQL* const raw = connection.get();
-  const int64_t left_secs = deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / kNsPerSec;
-  const auto connect_secs =
-      static_cast<unsigned int>(std::max<int64_t>(1, std::min(left_secs, address.connect_timeout_ms / kMsPerSec)));
-  const unsigned int io_secs = kIoTimeoutSecs;
-  mysql_options(raw, MYSQL_OPT_CONNECT_TIMEOUT, &connect_secs);
-  mysql_options(raw, MYSQL_OPT_READ_TIMEOUT, &io_secs);
-  mysql_options(raw, MYSQL_OPT_WRITE_TIMEOUT, &io_secs);
+  std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
+  auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
+  if (!ready) return std::unexpected(std::move(ready.error()));
+  const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
+  const std::string session = fmt::format(
+      "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);
+  ready = opened->script(session, deadline);
+  if (!ready) return std::unexpected(std::move(ready.error()));
+  return std::unique_ptr<Connection>(std::move(opened));
+}
+
+Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline deadline) {
+  const Call call(*this, deadline, /*connecting=*/true);
+  connection_.reset(mysql_init(nullptr));
+  if (connection_ == nullptr) return fail(ErrorCode::network, fmt::format("{}: out of memory", name_));
+  MYSQL* const raw = connection_.get();
+  mysql_optionsv(raw, MARIADB_OPT_IO_WAIT, &Call::wait);
+  // Call::wait() ignores these values, but the library calls it only if they are set.
+  const auto timeout_secs = static_cast<unsigned int>(address.connect_timeout_ms / kMsPerSec + 1);
+  for (const mysql_option option : {MYSQL_OPT_CONNECT_TIMEOUT, MYSQL_OPT_READ_TIMEOUT, MYSQL_OPT_WRITE_TIMEOUT}) {
+    mysql_options(raw, option, &timeout_secs);
+  }
   mysql_options(raw, MYSQL_SET_CHARSET_NAME, "utf8mb4");
   const my_bool enable = 1;
   if (address.tls == "require" || address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &enable);
@@ -81,20 +133,18 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
                          address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,
                          CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS) == nullptr) {
+    if (timed_out_) return fail(ErrorCode::timeout, fmt::format("{}: timed out while connecting", name_));
     const ErrorCode code = mariadb_error_code(mysql_errno(raw));
-    return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name, mysql_error(raw)));
+    return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name_, mysql_error(raw)));
   }
-  auto opened = std::unique_ptr<Connection>(new MariadbConnection(std::move(connection), name));
-  defer_fork.reset();
-  const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
-  const std::string session = fmt::format(
-      "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);
-  auto ready = opened->script(session, deadline);
-  if (!ready) return std::unexpected(std::move(ready.error()));
-  return opened;
+  const int socket = mysql_get_socket(raw);
+  socket_guard_ = close_on_fork(socket);
+  ::fcntl(socket, F_SETFL, ::fcntl(socket, F_GETFL) | O_NONBLOCK);  // otherwise TLS would block outside Call::wait()
+  return {};
 }
 
 std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const char* message) {
+  if (timed_out_) return std::unexpected(*timed_out_);
   const ErrorCode kind = mariadb_error_code(code);
   if (kind == ErrorCode::network) usable_ = false;
   if (kind == ErrorCode::invalid_argument)
@@ -166,7 +216,9 @@ Result<std::vector<Row>> MariadbConnection::fetch_rows(MYSQL_STMT* statement) {
 }
 
 Result<QueryResult> MariadbConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
+  if (timed_out_) return std::unexpected(*timed_out_);
   if (deadline.expired()) return fail(ErrorCode::timeout, name_);
+  const Call call(*this, deadline);
   const auto statement = prepared(text);
   if (!statement) return std::unexpected(statement.error());
   std::vector<MYSQL_BIND> binds = make_bindings(params);
@@ -181,11 +233,14 @@ Result<QueryResult> MariadbConnection::run(std::string_view text, std::span<cons
 }
 
 Result<void> MariadbConnection::script(std::string_view statements, Deadline deadline) {
+  if (timed_out_) return std::unexpected(*timed_out_);
   if (deadline.expired()) return fail(ErrorCode::timeout, name_);
+  const Call call(*this, deadline);
   MYSQL* const raw = connection_.get();
   int code = mysql_real_query(raw, statements.data(), statements.size());
   while (code == 0) {
     const std::unique_ptr<MYSQL_RES, Close> ignored(mysql_store_result(raw));
+    if (timed_out_) break;
     code = mysql_next_result(raw);
     if (code == -1) return {};  // no more results
   }

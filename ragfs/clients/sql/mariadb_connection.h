@@ -1,13 +1,14 @@
 // MariadbConnection: a session with MariaDB, MySQL or a compatible server such as TiDB.
 //
-// Prepared statements are cached. The deadline is checked only before a statement is sent. The wait for its result is
-// limited by kIoTimeoutSecs, after which the connection is unusable.
+// A call that times out makes the connection unusable, because the server may still be running the statement. Prepared
+// statements are cached.
 // Thread-safety: one thread at a time.
 #pragma once
 
 #include <mysql.h>
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <unordered_map>
 
@@ -19,14 +20,12 @@ namespace ragfs::sql {
 
 class MariadbConnection final : public Connection {
  public:
-  static constexpr int kIoTimeoutSecs = 30;
-
-  // Errors: network (server unreachable), permission_denied (login failed), config (no such database).
+  // Errors: network (server unreachable), permission_denied (login failed), timeout, config (no such database).
   static Result<std::unique_ptr<Connection>> open(const ServerAddress& address, Deadline deadline);
 
   Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
-  bool usable() const override { return usable_; }
+  bool usable() const override { return usable_ && !timed_out_; }
 
  private:
   struct Close {
@@ -37,18 +36,21 @@ class MariadbConnection final : public Connection {
   using Handle = std::unique_ptr<MYSQL, Close>;
   using Statement = std::unique_ptr<MYSQL_STMT, Close>;
 
-  MariadbConnection(Handle connection, std::string name)
-      : connection_(std::move(connection)),
-        socket_guard_(close_on_fork(mysql_get_socket(connection_.get()))),
-        name_(std::move(name)) {}
+  class Call;
+
+  explicit MariadbConnection(const ServerAddress& address)
+      : name_(address.text("mysql")), stall_timeout_ms_(address.stall_timeout_ms + address.lock_timeout_ms) {}
+  Result<void> connect(const ServerAddress& address, Deadline deadline);
   std::unexpected<Error> make_error(unsigned int code, const char* message);
   std::unexpected<Error> make_error(MYSQL_STMT* statement);
   Result<MYSQL_STMT*> prepared(std::string_view statement);
   Result<std::vector<Row>> fetch_rows(MYSQL_STMT* statement);
 
   Handle connection_;
-  const ForkGuard socket_guard_;
+  ForkGuard socket_guard_;
   const std::string name_;  // server URL for error messages
+  const int64_t stall_timeout_ms_;
+  std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait
   bool usable_ = true;
   std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first
 };

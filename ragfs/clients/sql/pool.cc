@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
+
 namespace ragfs::sql {
 
 Result<void> PoolConfig::validate() const {
@@ -39,14 +41,24 @@ bool Pool::is_free(bool for_writing) const {
 }
 
 Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxWaitMs));
+  while (true) {
+    auto lease = take_until(next_interrupt_check(deadline), deadline, for_writing);
+    if (lease) return *std::move(lease);
+    // Checked here, because an embedded pool waits inside a DeferFork.
+    if (deadline.expired() || should_abandon_wait()) {
+      return fail(ErrorCode::timeout, fmt::format("all {} database connections are in use", config_.connections));
+    }
+  }
+}
+
+std::optional<Result<Pool::Lease>> Pool::take_until(Deadline wait_end, Deadline deadline, bool for_writing) {
   const std::optional<DeferFork> deferred = defer_fork();
   std::unique_ptr<Connection> connection;
   {
     const MutexLock lock(mutex_);
     while (!is_free(for_writing)) {
-      if (!freed_.wait_until(mutex_, deadline) && !is_free(for_writing)) {
-        return fail(ErrorCode::timeout, fmt::format("all {} database connections are in use", config_.connections));
-      }
+      if (!freed_.wait_until(mutex_, wait_end) && !is_free(for_writing)) return std::nullopt;
     }
     ++in_use_;
     if (for_writing) ++writing_;
@@ -59,11 +71,11 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
     auto opened = open_(deadline);
     if (!opened) {
       release(nullptr, for_writing);
-      return std::unexpected(std::move(opened.error()));
+      return Result<Lease>(std::unexpected(std::move(opened.error())));
     }
     connection = std::move(*opened);
   }
-  return Lease(*this, std::move(connection), for_writing);
+  return Result<Lease>(Lease(*this, std::move(connection), for_writing));
 }
 
 void Pool::release(std::unique_ptr<Connection> connection, bool writes) {

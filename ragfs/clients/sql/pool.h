@@ -58,6 +58,10 @@ class Pool {
   Result<Lease> take(Deadline deadline, bool for_writing);
 
  private:
+  static constexpr int64_t kMaxWaitMs = 600'000;  // for a caller without a deadline; longer than a bulk statement
+
+  // Returns nothing if no connection is free by `wait_end`.
+  std::optional<Result<Lease>> take_until(Deadline wait_end, Deadline deadline, bool for_writing);
   bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
   void release(std::unique_ptr<Connection> connection, bool writes);
   std::optional<DeferFork> defer_fork() const;  // if embedded: fork() waits while the result exists

@@ -6,13 +6,12 @@
 
 #include <algorithm>
 #include <array>
-#include <cerrno>
 #include <cstring>
 #include <tuple>
 #include <utility>
 
 #include "ragfs/base/drop_value.h"
-#include "ragfs/clock.h"
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs::sql {
 namespace {
@@ -44,16 +43,6 @@ std::string trimmed(const char* text) {
   while (line.ends_with('\n')) line.pop_back();
   std::ranges::replace_if(line, [](char c) { return c == '\n' || c == '\t'; }, ' ');
   return line;
-}
-
-bool wait_for(int socket, short events, Deadline deadline) {
-  pollfd wanted{.fd = socket, .events = events, .revents = 0};
-  for (;;) {
-    const int64_t left_ms = deadline.is_never() ? -1 : (deadline.remaining_ns() + kNsPerMs - 1) / kNsPerMs;
-    const int ready = ::poll(&wanted, 1, static_cast<int>(std::min<int64_t>(left_ms, INT32_MAX)));
-    if (ready > 0 || (ready < 0 && errno != EINTR)) return true;  // the next read reports a poll error
-    if (ready == 0) return false;
-  }
 }
 
 std::string number_placeholders(std::string_view statement) {
@@ -124,7 +113,8 @@ const char* tls_mode(const std::string& tls) {
 
 Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress& address, Deadline deadline) {
   const std::string port = address.port == 0 ? "" : fmt::format("{}", address.port);
-  const std::string options = fmt::format("-c lock_timeout={} -c client_encoding=UTF8", address.lock_timeout_ms);
+  const int64_t lock_timeout_ms = std::max<int64_t>(address.lock_timeout_ms, 1);  // 0 would disable the timeout
+  const std::string options = fmt::format("-c lock_timeout={} -c client_encoding=UTF8", lock_timeout_ms);
   const std::array<std::pair<const char*, const char*>, 12> settings = {{
       {"host", address.host.c_str()},
       {"port", port.c_str()},
@@ -156,7 +146,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   auto state = PQstatus(connection.get()) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
   while (state != PGRES_POLLING_OK && state != PGRES_POLLING_FAILED) {
     const short events = state == PGRES_POLLING_READING ? POLLIN : POLLOUT;
-    if (!wait_for(PQsocket(connection.get()), events, deadline)) {
+    if (!wait_for_socket(PQsocket(connection.get()), events, deadline)) {
       return fail(ErrorCode::timeout, fmt::format("{}: timed out while connecting", name));
     }
     const DeferFork defer_fork;  // each step may replace the socket
@@ -170,7 +160,9 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     const ErrorCode code = denied ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
     return fail(code, fmt::format("{}: {}", name, why));
   }
-  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name));
+  PQsetnonblocking(connection.get(), 1);  // otherwise sending a large statement could block without a limit
+  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name,
+                                                            address.stall_timeout_ms + lock_timeout_ms));
 }
 
 std::unexpected<Error> PostgresConnection::mark_unusable(ErrorCode code, std::string_view why) {
@@ -190,8 +182,13 @@ Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, De
   Reply last;
   for (;;) {
     while (PQisBusy(connection_.get())) {
-      if (!wait_for(PQsocket(connection_.get()), POLLIN, deadline)) {
-        return mark_unusable(ErrorCode::timeout, "timed out waiting for the server");
+      const int unsent = PQflush(connection_.get());
+      if (unsent < 0) return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+      if (!PQisBusy(connection_.get())) break;  // PQflush() also reads
+      const short events = unsent == 0 ? POLLIN : POLLIN | POLLOUT;
+      if (!wait_for_socket(PQsocket(connection_.get()), events, stall_deadline(stall_timeout_ms_, deadline))) {
+        usable_ = false;
+        return std::unexpected(stall_error(name_, deadline));
       }
       if (PQconsumeInput(connection_.get()) == 0) {
         return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));

@@ -1,6 +1,6 @@
 // PostgresConnection: a session with a PostgreSQL server, using libpq.
 //
-// A call that reaches its deadline makes the connection unusable, because the server may still be running the
+// A call that times out makes the connection unusable, because the server may still be running the
 // statement. Prepared statements are cached, and results use the binary format.
 // Thread-safety: one thread at a time.
 #pragma once
@@ -33,8 +33,12 @@ class PostgresConnection final : public Connection {
   };
   using Reply = std::unique_ptr<PGresult, Finish>;
 
-  PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, std::string name)
-      : connection_(std::move(connection)), socket_guard_(std::move(socket_guard)), name_(std::move(name)) {}
+  PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, std::string name,
+                     int64_t stall_timeout_ms)
+      : connection_(std::move(connection)),
+        socket_guard_(std::move(socket_guard)),
+        name_(std::move(name)),
+        stall_timeout_ms_(stall_timeout_ms) {}
   // Waits for the results of the last query. Returns the first error, or else the last result.
   Result<Reply> await_result(bool sent, Deadline deadline);
   Result<std::string> prepared(std::string_view statement, Deadline deadline);
@@ -44,6 +48,7 @@ class PostgresConnection final : public Connection {
   std::unique_ptr<PGconn, Finish> connection_;
   const ForkGuard socket_guard_;
   const std::string name_;  // server URL for error messages
+  const int64_t stall_timeout_ms_;
   bool usable_ = true;
   std::unordered_map<std::string, std::string> prepared_;  // SQL text -> prepared statement name
 };

@@ -18,6 +18,7 @@ struct ServerAddress {
   std::string ca_file;                 // for verify; "" = the system's CA certificates
   int64_t connect_timeout_ms = 5'000;  // total for name resolution, connect and login
   int64_t lock_timeout_ms = 5'000;     // maximum wait for a database lock
+  int64_t stall_timeout_ms = 20'000;   // maximum time without data from or to the server, in addition to the lock wait
 
   // Returns a URL without the password, such as "postgresql://user@host:port/database".
   std::string text(std::string_view scheme) const;

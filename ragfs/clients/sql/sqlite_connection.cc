@@ -5,12 +5,15 @@
 #include <algorithm>
 #include <filesystem>
 #include <utility>
+
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::sql {
 namespace {
 
 constexpr int kStepsBetweenChecks = 10'000;  // SQLite instructions between checks of the deadline
+constexpr int64_t kMaxBusyWaitMs = 100;
 
 ErrorCode sqlite_error_code(int code) {
   switch (code & 0xff) {  // the primary code of an extended result code
@@ -58,6 +61,12 @@ Cell sqlite_cell(sqlite3_stmt* statement, int column) {
 
 }  // namespace
 
+bool may_retry_busy(Deadline busy_end) {
+  if (busy_end.expired() || should_abandon_wait()) return false;
+  OneShotEvent().wait_until(Deadline::in_ms(1));  // SQLite reports some conflicts without waiting
+  return true;
+}
+
 std::string absolute_sqlite_path(const std::string& path) {
   if (path == ":memory:" || path.starts_with("file:")) return path;
   std::error_code error;
@@ -88,8 +97,8 @@ SqliteConnection::SqliteConnection(const SqliteOptions& options, std::unique_ptr
 
 void SqliteConnection::set_deadline(Deadline deadline) {
   deadline_ = deadline;
-  const int64_t left_ms = deadline.is_never() ? options_.busy_timeout_ms : deadline.remaining_ns() / kNsPerMs;
-  sqlite3_busy_timeout(db_.get(), static_cast<int>(std::min(left_ms, options_.busy_timeout_ms)));
+  const int64_t left_ms = deadline.remaining_ns() / kNsPerMs;
+  sqlite3_busy_timeout(db_.get(), static_cast<int>(std::min({left_ms, options_.busy_timeout_ms, kMaxBusyWaitMs})));
 }
 
 Error SqliteConnection::error(int code) const {

@@ -1,7 +1,6 @@
 // SqliteConnection: a session with an SQLite database.
 //
-// Prepared statements are cached. A wait for another writer ends at the deadline or after busy_timeout_ms, whichever
-// comes first.
+// Prepared statements are cached. A call waits at most 100 ms for another writer; see retry_while_busy().
 // Thread-safety: one thread at a time. Several connections to one file may be used concurrently.
 #pragma once
 
@@ -17,7 +16,7 @@ namespace ragfs::sql {
 
 struct SqliteOptions {
   std::string path;                 // ":memory:" = a private in-memory database
-  int64_t busy_timeout_ms = 5'000;  // maximum wait for another writer
+  int64_t busy_timeout_ms = 5'000;  // shortens the wait for another writer if it is less than 100
 };
 
 // Returns the statement that makes a connection in WAL mode sync every commit, or only checkpoints. OFF is not offered,
@@ -28,6 +27,19 @@ constexpr std::string_view synchronous_pragma(bool sync_commits) {
 
 // Makes a file path absolute, so that connections opened after a chdir() use the same database.
 std::string absolute_sqlite_path(const std::string& path);
+
+// Pauses briefly and returns true, unless `busy_end` has passed or the thread was interrupted.
+bool may_retry_busy(Deadline busy_end);
+
+// Repeats `attempt` while it fails with would_block, until `busy_end`. Each attempt must take its own connection from
+// the Pool, because neither an interrupt nor fork() can happen while this thread holds one.
+template <typename Attempt>
+auto retry_while_busy(Deadline busy_end, const Attempt& attempt) {
+  while (true) {
+    auto result = attempt();
+    if (result || result.error().code != ErrorCode::would_block || !may_retry_busy(busy_end)) return result;
+  }
+}
 
 class SqliteConnection final : public Connection {
  public:

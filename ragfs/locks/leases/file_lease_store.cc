@@ -6,6 +6,7 @@
 #include <system_error>
 #include <thread>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
@@ -23,8 +24,9 @@ struct FileLeaseStore::File {
   const std::string path;  // the locked path
   const std::string name;
   const std::string owner;
-  std::atomic<bool> invalid{false};  // lost or released; never reset
-  bool busy = true;                  // guarded by FileLeaseStore::mutex_; the thread that set it owns the fields below
+  std::atomic<bool> invalid{false};            // lost or released; never reset
+  std::atomic<bool> interrupt_renewal{false};  // an interrupted thread is waiting for `busy`
+  bool busy = true;                            // guarded by FileLeaseStore::mutex_; its setter owns the fields below
 
   LockToken stored;  // as last written
   uint32_t references = 0;
@@ -42,7 +44,13 @@ class FileLeaseStore::Exclusive {
   Exclusive(FileLeaseStore& store, File& file, bool already_busy = false) : store_(store), file_(file) {
     if (already_busy) return;
     const MutexLock lock(store.mutex_);
-    while (file.busy) (void)store.idle_.wait_until(store.mutex_, Deadline::never());  // the backend's timeouts apply
+    while (file.busy && wait_interruptibly(store.idle_, store.mutex_, Deadline::never())) {
+    }
+    while (file.busy) {  // the backend's timeouts apply
+      file.interrupt_renewal = true;
+      (void)store.idle_.wait_until(store.mutex_, Deadline::never());
+    }
+    file.interrupt_renewal = false;
     file.busy = true;
   }
   ~Exclusive() {
@@ -328,6 +336,7 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
   const auto renew_files = [&] {
     for (size_t i = next++; i < all.size() && !stop; i = next++) {
       const Exclusive exclusive(*this, *all[i]);
+      const InterruptScope scope([&] { return stop || all[i]->interrupt_renewal; });
       (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
     }
   };

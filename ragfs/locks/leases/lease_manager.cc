@@ -6,6 +6,7 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/lease_store.h"
@@ -97,6 +98,7 @@ void LeaseManager::renew_until_stopped() {
       if (stopping_) return;
     }
     next = Deadline::in_ms(interval_ms);  // includes the duration of this round
+    const InterruptScope until_stopped([this] { return stopping_.load(); });
     store_->renew_all(stopping_);
     erase_lost_handoffs();
   }
@@ -240,10 +242,11 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
     uint64_t seen = 0;
     {
       const MutexLock lock(mutex_);
+      bool in_time = !deadline.expired();
       while (const auto local = conflict(requests, owner)) {
-        if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(*local, timeout_ms));
+        if (!in_time) return std::unexpected(record_conflict(*local, timeout_ms));
         ++counts_.waiting;
-        (void)changed_.wait_until(mutex_, deadline);
+        in_time = wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
         --counts_.waiting;
       }
       if (store_ == nullptr) {
@@ -255,13 +258,14 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
     const auto blocked = try_acquire_tokens(requests, owner);
     if (!blocked) return std::unexpected(blocked.error());
     if (!*blocked) return {};
+    const bool gives_up = deadline.expired() || is_interrupted();
     const MutexLock lock(mutex_);
-    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(**blocked, timeout_ms));
+    if (gives_up) return std::unexpected(record_conflict(**blocked, timeout_ms));
     // Jitter separates two processes that made each other back off.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(interval_ms / 2));
     const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(interval_ms - jitter_ms));
     ++counts_.waiting;
-    while (changes_ == seen && changed_.wait_until(mutex_, retry)) {
+    while (changes_ == seen && wait_interruptibly(changed_, mutex_, retry)) {
     }
     --counts_.waiting;
     interval_ms = std::min(interval_ms + interval_ms / 2, kMaxPollIntervalMs);
@@ -278,7 +282,11 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
   }
   if (!owner) return std::unexpected(std::move(owner.error()));
   if (auto granted = obtain(requests, *owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
-  return open_lease(requests, *owner);
+  LeaseRef lease = open_lease(requests, *owner);
+  if (!is_interrupted()) return lease;
+  // An interrupted caller discards the result, and nobody could release the lease.
+  (void)release(lease.lease_ref, lease.ownership_ref);
+  return std::unexpected(lock_timeout_error(timeout_ms));
 }
 
 Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
@@ -440,10 +448,7 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   if (at == leases_.end()) at = std::ranges::find_if(leases_, [&](const auto& entry) { return matches(entry.second); });
   if (at == leases_.end()) return std::string();
   const Lease& lease = at->second;
-  for (const LockRequest& claimed : handoff.covered) {
-    if (find_cover(lease.requests, claimed) != nullptr) continue;
-    return fail(ErrorCode::invalid_argument, fmt::format("the handoff's locks do not cover '{}'", claimed.path));
-  }
+  if (auto valid = check_claims(handoff, lease.requests); !valid) return std::unexpected(std::move(valid.error()));
   if (lease.busy || (lease.adopted && !lease.parked)) return handoff_error(handoff, "was already adopted");
   if (!lease.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
   return at->first;

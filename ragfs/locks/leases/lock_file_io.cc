@@ -21,6 +21,7 @@ namespace {
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
+constexpr size_t kMaxAbandonedTokens = 4'096;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
   return fail(ErrorCode::internal, "lock I/O error: " + error.text());
@@ -83,6 +84,19 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
   return true;
 }
 
+void LockFileIo::abandon_token(const std::string& file, const std::string& owner) {
+  const int64_t now_ns = Clock::system().wall_ns();
+  const MutexLock lock(mutex_);
+  std::erase_if(abandoned_, [&](const auto& entry) { return entry.second < now_ns - expire_ms_ * kNsPerMs; });
+  if (abandoned_.size() < kMaxAbandonedTokens) abandoned_[{file, owner}] = now_ns;
+}
+
+bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
+  const MutexLock lock(mutex_);
+  const auto at = abandoned_.find({file, token.owner});
+  return at != abandoned_.end() && token.time_ns <= at->second;
+}
+
 Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, const Result<Bytes>& content,
                                                       bool trees_only, std::string_view owner, StaleTokens stale) {
   if (!content) {
@@ -90,6 +104,9 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
     return lock_io_error(content.error());
   }
   const auto token = parse_lock_token(content->view());
+  if (token && stale != StaleTokens::count && is_abandoned(file.path.text(), *token)) {
+    if (stale == StaleTokens::ignore || remove_stale(file, content->view(), token->tree)) return std::nullopt;
+  }
   if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
   const LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
   if (stale == StaleTokens::count) return conflict;
@@ -180,7 +197,11 @@ Result<std::optional<LockConflict>> LockFileIo::find_conflict(const std::string&
   }
   auto found = check_all(candidates, owner, stale);
   // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
-  const auto is_link = [&] { return kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other; };
+  const auto is_link = [&] {
+    const auto location = locate(path);
+    return location && location->backend->traits().symlinks &&
+           kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
+  };
   if (!found && is_link()) {
     candidates.erase(candidates.begin());
     return check_all(candidates, owner, stale);
@@ -207,7 +228,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   return *std::move(token);
 }
 
-Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) const {
+Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) {
   const auto location = locate(file);
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
   const Context ctx;
@@ -216,8 +237,11 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
         location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);
     if (written) return {};
     const ErrorCode code = written.error().code;
-    // The write may have been applied although its reply was lost.
-    if (code == ErrorCode::timeout || code == ErrorCode::network) (void)remove(file, token);
+    if (code == ErrorCode::timeout || code == ErrorCode::network) {
+      // The write may have been applied although its reply was lost, or may still be applied.
+      (void)remove(file, token);
+      abandon_token(file, token.owner);
+    }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
       return std::unexpected(written.error());
     }
@@ -263,8 +287,10 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   return update(file, stored, &next, exact, stop);
 }
 
-Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) const {
-  return update(file, stored, nullptr, false, nullptr);
+Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
+  Result<Update> removed = update(file, stored, nullptr, false, nullptr);
+  if (!removed) abandon_token(file, stored.owner);
+  return removed;
 }
 
 }  // namespace ragfs

@@ -2,18 +2,22 @@
 //
 // Lock files are accessed directly in the backend, below the cache and the encryption. All paths are absolute paths of
 // the mount table. The object does not remember which locks are held (FileLeaseStore does).
-// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`.
+// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
+// object has abandoned it: an unreachable backend kept it from being removed, or may still create it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
+#include "ragfs/base/sync.h"
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/locks/leases/lock_request.h"
 #include "ragfs/locks/leases/lock_token.h"
@@ -54,13 +58,13 @@ class LockFileIo {
   // Returns nothing if the file is missing or contains no token.
   Result<std::optional<LockToken>> read(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
-  Result<void> create(const std::string& file, const LockToken& token, bool make_parents) const;
+  Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next`, and updates `stored`. A token of the same owner with another time is
   // accepted in place of `stored` unless `exact` is set. `stop` may be nullptr.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const std::atomic<bool>* stop) const;
   // Removes the file if it still belongs to the owner of `stored`.
-  Result<Update> remove(const std::string& file, LockToken stored) const;
+  Result<Update> remove(const std::string& file, LockToken stored);
 
  private:
   struct Location {
@@ -84,6 +88,9 @@ class LockFileIo {
                                             std::string_view owner, StaleTokens stale);
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   bool remove_stale(const Location& file, std::string_view text, bool tree);
+  // Makes the tokens stale that `owner` has written to `file` until now.
+  void abandon_token(const std::string& file, const std::string& owner);
+  bool is_abandoned(const std::string& file, const LockToken& token);
   // replace(), or remove() if `next` is nullptr.
   Result<Update> update(const std::string& file, LockToken& stored, const LockToken* next, bool exact,
                         const std::atomic<bool>* stop) const;
@@ -92,6 +99,9 @@ class LockFileIo {
   const std::shared_ptr<MountTable> backends_;
   const int64_t expire_ms_;
   std::atomic<uint64_t> stale_removed_{0};
+  Mutex mutex_;
+  // By file and owner: the wall clock time of abandon_token(). Bounded; a token without an entry expires as usual.
+  std::map<std::pair<std::string, std::string>, int64_t> abandoned_ RAGFS_GUARDED_BY(mutex_);
 };
 
 // Attempts of an operation on a lock file that another process is changing, and the pause between two of them.

@@ -33,4 +33,12 @@ const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRe
   return at == held.end() ? nullptr : &*at;
 }
 
+Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held) {
+  for (const LockRequest& claimed : handoff.covered) {
+    if (find_cover(held, claimed) != nullptr) continue;
+    return fail(ErrorCode::invalid_argument, fmt::format("the handoff's locks do not cover '{}'", claimed.path));
+  }
+  return {};
+}
+
 }  // namespace ragfs

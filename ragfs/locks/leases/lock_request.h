@@ -41,5 +41,7 @@ bool is_descendant(std::string_view path, std::string_view dir);
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
 // Returns the element of `held` that covers `request`, or nullptr.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
+// Errors: invalid_argument if `handoff.covered` claims more than the locks `held` cover.
+Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held);
 
 }  // namespace ragfs

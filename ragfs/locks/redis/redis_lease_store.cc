@@ -82,8 +82,8 @@ end
 return 1
 )lua";
 
-// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, then the paths. Returns the kinds, or
-// nothing if a token is missing, stale or already adopted.
+// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, then the mode: "adopt", or
+// "query" to change nothing. Returns the kinds, or nothing if a token is missing, stale or already adopted.
 constexpr std::string_view kAdoptScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
@@ -93,6 +93,7 @@ for i = 1, #KEYS do
   if not holder or (holder ~= ARGV[1] and holder ~= ARGV[2]) or ns / 1e9 < oldest then return {} end
   kinds[i] = kind
 end
+if ARGV[#ARGV] == 'query' then return kinds end
 for i = 1, #KEYS do
   redis.call('HSET', KEYS[i], ARGV[i + 3], string.format('%s:%s%06d000:%s', ARGV[2], time[1], time[2], kinds[i]))
   if redis.call('PTTL', KEYS[i]) < 2 * ARGV[3] then redis.call('PEXPIRE', KEYS[i], 2 * ARGV[3]) end
@@ -197,6 +198,7 @@ Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const Requests& req
   }
   const int64_t start_ns = Clock::system().wall_ns();
   auto found = run_acquire(requests, owner, "acquire");
+  while (found && *found && finish_release(**found)) found = run_acquire(requests, owner, "acquire");
   if (!found) {
     release_later(paths_of(requests), owner);  // the script may have run
     return found;
@@ -221,6 +223,7 @@ RedisLeaseStore::Held& RedisLeaseStore::attach(const std::string& path, const st
   if (held.owner != owner) held = Held{.owner = owner};
   ++held.count;
   held.renewed_ns = start_ns;
+  (void)forget_release(path, owner);
   return held;
 }
 
@@ -261,6 +264,23 @@ void RedisLeaseStore::release_later(const std::vector<std::string>& paths, const
   }
 }
 
+bool RedisLeaseStore::forget_release(const std::string& path, const std::string& owner) {
+  const auto matches = [&](const PendingRelease& pending) { return pending.path == path && pending.owner == owner; };
+  return std::erase_if(pending_releases_, matches) > 0;
+}
+
+// No minimum age is needed: while the caller acquires a conflicting lock, LeaseManager admits no other owner.
+bool RedisLeaseStore::finish_release(const LockConflict& conflict) {
+  {
+    const MutexLock lock(mutex_);
+    if (find(conflict.lock_path, conflict.owner) != nullptr) return false;
+    if (!forget_release(conflict.lock_path, conflict.owner)) return false;
+  }
+  if (drop({conflict.lock_path}, conflict.owner, 0)) return true;
+  release_later({conflict.lock_path}, conflict.owner);
+  return false;
+}
+
 void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
   while (!stop) {
     PendingRelease pending;
@@ -273,7 +293,7 @@ void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
     const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
     if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    pending_releases_.pop_front();
+    (void)forget_release(pending.path, pending.owner);
   }
 }
 
@@ -394,22 +414,31 @@ void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {
   retry_releases(stop);
 }
 
-Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const LockHandoff& handoff) {
+Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::run_adopt(const LockHandoff& handoff,
+                                                                            std::string_view mode) {
   const std::vector<std::string>& paths = handoff.lock_paths;
   const std::string& owner = handoff.owner_id;
   std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
   arguments.insert(arguments.end(), paths.begin(), paths.end());
-  const int64_t start_ns = Clock::system().wall_ns();
+  arguments.emplace_back(mode);
   const auto kinds = run(adopt_, paths, std::move(arguments));
   if (!kinds) return std::unexpected(kinds.error());
   if (kinds->items.size() != paths.size()) return std::nullopt;
-  Requests adopted;
+  Requests locks;
+  for (size_t i = 0; i < paths.size(); ++i) locks.push_back({paths[i], kinds->items[i].text.view() == "T", paths[i]});
+  return locks;
+}
+
+Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const LockHandoff& handoff) {
+  // Check the claims first, so that a rejected handoff leaves the tokens for another adopter.
+  const auto offered = run_adopt(handoff, "query");
+  if (!offered || !*offered) return offered;
+  if (auto valid = check_claims(handoff, **offered); !valid) return std::unexpected(std::move(valid.error()));
+  const int64_t start_ns = Clock::system().wall_ns();
+  auto adopted = run_adopt(handoff, "adopt");
+  if (!adopted || !*adopted) return adopted;
   const MutexLock lock(mutex_);
-  for (size_t i = 0; i < paths.size(); ++i) {
-    Held& held = attach(paths[i], owner, start_ns);
-    held.tree = kinds->items[i].text.view() == "T";
-    adopted.push_back({paths[i], held.tree, paths[i]});
-  }
+  for (const LockRequest& request : **adopted) attach(request.path, handoff.owner_id, start_ns).tree = request.tree;
   return adopted;
 }
 

@@ -69,6 +69,8 @@ class RedisLeaseStore final : public LeaseStore {
   // `mode` is "acquire", "query", "query_all" or "check"; see kAcquireScript.
   Result<std::optional<LockConflict>> run_acquire(const Requests& requests, const std::string& owner,
                                                   std::string_view mode);
+  // Returns the locks of the handoff's tokens. `mode` is "adopt" or "query"; see kAdoptScript.
+  Result<std::optional<Requests>> run_adopt(const LockHandoff& handoff, std::string_view mode);
   // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   // Renews the tokens of one owner. Returns whether all of them are still held.
@@ -82,6 +84,10 @@ class RedisLeaseStore final : public LeaseStore {
   // owner has acquired since. Returns false if Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
   void release_later(const std::vector<std::string>& paths, const std::string& owner);
+  // Removes an entry of release_later(). Returns whether there was one.
+  bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  // Removes the conflicting token if it was passed to release_later(). Returns whether it did.
+  bool finish_release(const LockConflict& conflict);
   void retry_releases(const std::atomic<bool>& stop);
 
   const std::shared_ptr<redis::RedisClient> redis_;
