@@ -50,6 +50,7 @@ void Log::write(LogLevel level, std::string_view line) noexcept {
 }
 
 void Log::write_rate_limited(LogLevel level, std::string_view line) noexcept {
+  if (!writer_->enabled(level)) return;
   const int64_t now = Clock::system().monotonic_ns() / kNsPerSecond + 1;
   int64_t window = window_second_.load();
   if (window != now && window_second_.compare_exchange_strong(window, now)) lines_in_window_.store(0);

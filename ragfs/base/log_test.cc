@@ -83,6 +83,14 @@ TEST_F(LogTest, RateLimitsAFloodOfLines) {
   EXPECT_LE(lines, 80) << "the loop spans at most a few one-second windows";
 }
 
+TEST_F(LogTest, LinesBelowTheLevelDoNotCountAgainstTheRateLimit) {
+  const auto log = Log::open(file(), LogLevel::warn).value();
+  for (int i = 0; i < 1'000; ++i) log->write_rate_limited(LogLevel::info, "hidden");
+  log->write_rate_limited(LogLevel::warn, "shown");
+  EXPECT_NE(text().find("shown"), std::string::npos);
+  EXPECT_EQ(text().find("suppressed"), std::string::npos) << text();
+}
+
 TEST_F(LogTest, ReopenCreatesANewFileAfterRotation) {
   const auto log = Log::open(file(), LogLevel::info).value();
   log->write(LogLevel::info, "before");
