@@ -17,7 +17,7 @@ namespace ragfs {
 template <size_t kCount>
 class StripedCounters {
  public:
-  void add(size_t counter, uint64_t delta = 1) noexcept {
+  [[gnu::always_inline]] void add(size_t counter, uint64_t delta = 1) noexcept {
     const size_t slot = thread_slot();
     add_in_slot(stripes_[slot].values[counter], slot, delta);
   }

@@ -112,7 +112,7 @@ class MountState {
 // Borrows the caller's text, and allocates only for a nested mount.
 class MountPath {
  public:
-  MountPath(const MountState& mount, PathView path_in)
+  [[gnu::always_inline]] MountPath(const MountState& mount, PathView path_in)
       : path(path_in),
         prefixed_(add_prefix(mount.prefix_, path_in)),
         at(*mount.identity_, prefixed_.empty() ? path_in : PathView::from_normal(prefixed_)) {}

@@ -148,7 +148,7 @@ inline EntryTable::Bucket& EntryTable::bucket_for(uint64_t hash) const noexcept 
   return buckets_[index];
 }
 
-inline uint32_t EntryTable::slots_with(const Bucket& bucket, uint64_t tag) noexcept {
+[[gnu::flatten]] inline uint32_t EntryTable::slots_with(const Bucket& bucket, uint64_t tag) noexcept {
   // Unrolled with a fold expression: GCC does not unroll the loop, which costs a tenth of a hit.
   return [&]<size_t... i>(std::index_sequence<i...>) {
     const auto bit = [&](size_t slot) {
