@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "python/bind.h"
+#include "python/skipped.h"
 
 namespace ragfs::python {
 namespace {
@@ -40,8 +41,11 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   options.node_limit = limit_of(node_limit, "node_limit").value_or(UINT64_MAX);
   options.abstract_bytes = UINT64_MAX;
   options.show_hidden = flag_of(show_hidden, "show_hidden");
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   const auto entries =
       value_or_throw(without_gil([&] { return self.client->reader().list_with_abstracts(context, text, options); }));
+  log_skipped("list_with_abstracts", skipped);
   py::list out;
   for (const AgentEntry& entry : entries) {
     const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
@@ -54,6 +58,7 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
     item["info"] = file_dict(entry.info);
     item["abstract"] = entry.abstract ? text_object(entry.abstract->view()) : py::object(py::none());
     if (entry.error) item["error"] = text_object(entry.error->text());
+    if (std::ranges::count(skipped.paths, entry.path) > 0) item["skipped"] = true;
     out.append(std::move(item));
   }
   return out;

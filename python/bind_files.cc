@@ -5,6 +5,7 @@
 
 #include "python/bind.h"
 #include "python/direct_read.h"
+#include "python/skipped.h"
 
 namespace ragfs::python {
 namespace {
@@ -75,6 +76,8 @@ py::object glob(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.level_limit = limit_of(level_limit, "level_limit");
   const auto token_text = optional_text(token, "continuation_token");
   options.token = token_text.value_or("");
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   const auto page = value_or_throw(without_gil(
       [&] { return self.client->reader().glob(context, text, pattern_text, options, token_text.has_value()); }));
   const py::str path_key("path");
@@ -94,6 +97,7 @@ py::object glob(BoundClient& self, py::handle path, py::handle pattern, py::hand
   py::dict out;
   out["entries"] = entries;
   out["next_token"] = page.next_token.empty() ? py::object(py::none()) : py::object(py::str(page.next_token));
+  report_skipped("glob_directory", skipped, out);
   return out;
 }
 
@@ -125,6 +129,8 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.after_context = non_negative(after_context, "after_context");
   const bool with_before = options.before_context > 0;
   const bool with_after = options.after_context > 0;
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   const auto matches =
       value_or_throw(without_gil([&] { return self.client->reader().grep(context, text, std::move(options)); }));
   py::list found;
@@ -140,6 +146,7 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   py::dict out;
   out["matches"] = found;
   out["count"] = matches.size();
+  report_skipped("grep", skipped, out);
   return out;
 }
 

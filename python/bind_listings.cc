@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "python/bind.h"
+#include "python/skipped.h"
 
 namespace ragfs::python {
 namespace {
@@ -163,11 +164,20 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
   if (auto cached = try_tree(self, context, text, query)) return *std::move(cached);
+  SkippedPaths skipped;
+  query.options.on_unreadable = skipped.sink();
   const auto entries = value_or_throw(without_gil([&] { return self.client->reader().tree(context, text, query); }));
   const CollectorPause pause;
   TreeList list;
   for (const TreeEntry& entry : entries) list.add(entry);
-  return list.take();
+  py::list out = list.take();
+  log_skipped("tree_directory", skipped);
+  for (size_t i = 0; skipped.count > 0 && i < entries.size(); ++i) {
+    if (entries[i].info.is_dir() && std::ranges::count(skipped.paths, entries[i].path) > 0) {
+      out[i]["extra"]["skipped"] = true;
+    }
+  }
+  return out;
 }
 
 }  // namespace

@@ -160,10 +160,15 @@ struct CopyItem {
   PathView to;
 };
 
+// Receives the path of each file or directory below the root of a walk that is skipped for lack of permission. The path
+// is absolute in the file system that was called, and valid until the sink returns. Runs on the caller's thread.
+using UnreadableSink = std::function<void(PathView)>;
+
 struct TreeOptions {
   bool show_hidden = false;             // include hidden files; hidden directories are always included
   std::optional<uint64_t> node_limit;   // maximum number of entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
+  UnreadableSink on_unreadable;         // if empty, an unreadable directory ends the walk with permission_denied
 };
 
 struct TreeEntry {
@@ -198,6 +203,7 @@ struct GlobOptions {
   std::optional<uint64_t> page_size;    // entries per page, at least 1; unset = one page with all entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
   std::string token;                    // GlobPage::next_token of the previous page; empty for the first
+  UnreadableSink on_unreadable;         // as in TreeOptions; a page also reports the paths of earlier pages
 };
 
 struct GlobEntry {
@@ -221,8 +227,8 @@ struct GrepOptions {
   std::string exclude_path;             // subtree to skip, absolute in the file system that is called; empty = none
   uint64_t before_context = 0;          // lines
   uint64_t after_context = 0;           // lines
-  // Optional. Called on the caller's thread for each file or directory that is skipped for lack of permission.
-  std::function<void(const Error&)> on_unreadable;
+  // As in TreeOptions, but also for files. With `ripgrep_semantics`, they are skipped even if this is empty.
+  UnreadableSink on_unreadable;
 };
 
 struct GrepLine {

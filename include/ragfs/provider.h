@@ -179,6 +179,9 @@ class CacheProvider {
   // An opaque ID of the store's state. It must change whenever acknowledged puts or erases may have been lost, for
   // example after a restart or a failover.
   virtual std::string incarnation() const = 0;
+  // Returns true while the store is reached through a proxy that hides restarts and failovers. The effect is that of
+  // `may_resurrect`, but a provider learns it only by connecting. incarnation() must change when the result does.
+  virtual bool is_behind_proxy() const { return false; }
   // Sets the only listener for changes of incarnation(); an empty function removes it. The provider must call it before
   // returning any result from the new incarnation. Returns after the previous listener has finished running.
   // Needed only for stores outside this process; the default never calls the listener.

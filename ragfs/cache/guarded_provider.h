@@ -63,6 +63,7 @@ class GuardedProvider {
 
   std::string_view name() const { return provider_->name(); }
   const ProviderCapabilities& capabilities() const { return capabilities_; }
+  bool may_resurrect() const { return capabilities_.may_resurrect || provider_->is_behind_proxy(); }
   std::string incarnation() const { return provider_->incarnation(); }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
   bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }

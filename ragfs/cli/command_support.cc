@@ -16,6 +16,12 @@ ExitCode report_path_error(Session& session, std::string_view command, PathView 
   return session.console().report(command, error);
 }
 
+UnreadableSink report_skipped(Session& session, std::string_view command, ExitCode& code) {
+  return [&session, command, &code](PathView path) {
+    code = session.console().report(command, ErrorCode::permission_denied, fmt::format("{}: skipped", path.text()));
+  };
+}
+
 void add_file_info(Json& object, const FileInfo& info) {
   add_name(object, "name", info.name);
   object["kind"] = kind_text(info.kind);

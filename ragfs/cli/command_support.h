@@ -76,6 +76,9 @@ bool truncate_to_limit(Session& session, std::string_view command, std::string_v
 // Reports a file system error, and prefixes its message with `path` unless it already contains the path.
 ExitCode report_path_error(Session& session, std::string_view command, PathView path, Error error);
 
+// Returns the `on_unreadable` of a walk. It reports each path as an error and sets `code`, which must outlive the walk.
+UnreadableSink report_skipped(Session& session, std::string_view command, ExitCode& code);
+
 void add_file_info(Json& object, const FileInfo& info);
 
 }  // namespace ragfs::cli

@@ -53,6 +53,8 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     request.show_hidden = options.all;
     request.node_limit = limit_plus_one(options.limit);
     request.abstract_bytes = UINT64_MAX;
+    ExitCode code = ExitCode::ok;
+    request.on_unreadable = report_skipped(session, command, code);
     auto entries = list_with_abstracts(instance.fs(), context, path, request);
     if (!entries) return report_path_error(session, command, path, entries.error());
     const bool truncated = truncate_to_limit(session, command, "--limit", options.limit, *entries);
@@ -65,7 +67,6 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     } else {
       print_agent_entries(console, *entries);
     }
-    ExitCode code = ExitCode::ok;
     for (const AgentEntry& entry : *entries) {
       const uint64_t level = depth_of(entry.rel_path) + 1;
       if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {

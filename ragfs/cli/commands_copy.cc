@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
+#include <set>
 #include <vector>
 
 #include "ragfs/cli/command_support.h"
@@ -40,10 +41,15 @@ class TreeCopy {
     }
     TreeOptions tree_options;
     tree_options.show_hidden = true;
+    ExitCode code = ExitCode::ok;
+    tree_options.on_unreadable = [&](PathView dir) {
+      report_skipped(session_, "cp", code)(dir);
+      unreadable_.emplace(dir.text());
+      ++counts_.failed;
+    };
     const auto entries = fs_.tree(context_, from, tree_options);
     if (!entries) return count_failure(report_path_error(session_, "cp", from, entries.error()));
-    ExitCode code = make_directory(to);
-    if (code != ExitCode::ok) return count_failure(code);
+    if (const ExitCode created = make_directory(to); created != ExitCode::ok) return count_failure(created);
     Progress progress(session_.console(), "copying", entries->size());
     for (size_t i = 0; i < entries->size(); ++i) {
       const TreeEntry& entry = (*entries)[i];
@@ -104,6 +110,7 @@ class TreeCopy {
   // Queues a file for copy_pending(), or creates an empty directory. A directory with children is created implicitly
   // with its first child.
   ExitCode add_entry(const TreeEntry& entry, PathView to, bool has_children) {
+    if (unreadable_.contains(entry.path)) return ExitCode::ok;  // an empty copy would look complete
     const auto relative = Path::parse(entry.rel_path);
     if (!relative) return count_failure(session_.console().report("cp", relative.error()));
     const auto target = Path::concat(to, *relative);
@@ -132,6 +139,7 @@ class TreeCopy {
   const Context& context_;
   CopyCounts counts_;
   std::vector<PendingFile> pending_;
+  std::set<std::string> unreadable_;  // directories of the source
 };
 
 template <typename Body>

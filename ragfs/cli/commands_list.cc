@@ -106,6 +106,8 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
     request.show_hidden = options.all;
     if (options.limit) request.node_limit = limit_plus_one(options.limit);
     request.level_limit = options.levels;
+    ExitCode code = ExitCode::ok;
+    request.on_unreadable = report_skipped(session, "tree", code);
     auto entries = instance.fs().tree(context, path, request);
     if (!entries) return report_path_error(session, "tree", path, entries.error());
     const bool truncated = truncate_to_limit(session, "tree", "--limit", options.limit, *entries);
@@ -117,7 +119,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
       print_tree(console, *entries);
       console.line(fmt::format("\n{}, {}", format_quantity(directories, "directory", "directories"),
                                format_quantity(entries->size() - directories, "file", "files")));
-      return ExitCode::ok;
+      return code;
     }
     JsonArrayBuffer list;
     for (const TreeEntry& entry : *entries) {
@@ -132,7 +134,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
     json["more"] = truncated;
     json["entries"] = Json::array();
     console.print_json(std::move(json), "entries", std::move(list));
-    return ExitCode::ok;
+    return code;
   });
 }
 
@@ -170,6 +172,8 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
     request.show_hidden = options.all;
     request.level_limit = options.levels;
     request.page_size = options.limit;
+    ExitCode code = ExitCode::ok;
+    request.on_unreadable = report_skipped(session, "glob", code);
     const auto page = instance.fs().glob(context, path, options.pattern, request);
     if (!page) return report_path_error(session, "glob", path, page.error());
     Console& console = session.console();
@@ -194,7 +198,7 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
       }
       if (!page->next_token.empty()) console.warn("glob", "output is truncated; raise --limit");
     }
-    return page->entries.empty() ? ExitCode::negative : ExitCode::ok;
+    return first_failure(code, page->entries.empty() ? ExitCode::negative : ExitCode::ok);
   });
 }
 

@@ -127,7 +127,7 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     }
     Console& console = session.console();
     ExitCode unreadable_code = ExitCode::ok;
-    request.on_unreadable = [&](const Error& error) { unreadable_code = console.report("grep", error); };
+    request.on_unreadable = report_skipped(session, "grep", unreadable_code);
     MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
     JsonArrayBuffer matches;
     uint64_t count = 0;

@@ -139,6 +139,9 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     Console& console = session.console();
     TreeOptions tree_options;
     tree_options.show_hidden = true;
+    tree_options.on_unreadable = [&](PathView dir) {
+      console.warn("tour", fmt::format("{}: skipped: permission denied", dir.text()));
+    };
     const auto entries = instance.fs().tree(context, PathView(), tree_options);
     if (!entries) return report_path_error(session, "tour", PathView(), entries.error());
     const Inventory inventory = take_inventory(*entries, options);

@@ -117,9 +117,12 @@ Result<void> EncryptedFileSystem::check_storage() {
   int probes_left = kMaxProbedFiles;
   std::string plaintext_path;
   const DirectorySource listings{[&](PathView dir) { return inner_->read_dir(ctx, dir); }, {}};
-  auto walked = walk(ctx, PathView(), {}, listings, [&](const WalkItem& item) -> Result<bool> {
+  // This user need not be able to read everything. For example, lost+found belongs to root.
+  const WalkRules rules{.on_unreadable = [](PathView) {}};
+  auto walked = walk(ctx, PathView(), rules, listings, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind != FileKind::file || item.info->size == 0) return true;
     const Result<Bytes> prefix = inner_->read(ctx, item.path, 0, kSealedOverheadBytes);
+    if (!prefix && prefix.error().code == ErrorCode::permission_denied) return true;
     if (!prefix) return std::unexpected(prefix.error());
     if (!is_sealed(prefix->view())) plaintext_path = item.path.text();
     return plaintext_path.empty() && --probes_left > 0;
@@ -148,6 +151,11 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
   ctx.deadline = Deadline::in_ms(kTimeoutMs);
   const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
   if (!guard && is_interrupted()) return std::unexpected(guard.error());
+  if (!guard && guard.error().code == ErrorCode::permission_denied && backend.stat(ctx, guard_path())) {
+    return fail(
+        ErrorCode::permission_denied,
+        fmt::format("{} shows whether the storage is encrypted; allow this user to read it", guard_path().text()));
+  }
   if (!guard || !is_sealed(guard->view())) return storage;
   return storage_mismatch(backend, "its files are encrypted, and no root key was given");
 }
@@ -492,7 +500,9 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
   if (info && info->is_dir()) {
     // Remote storage: fetch all listings with a few requests, and prefetch the files in batches.
     const std::optional<uint64_t> levels = options.recursive ? options.level_limit : 1;
-    auto entries = tree(ctx, path, {.show_hidden = true, .node_limit = {}, .level_limit = levels});
+    auto entries =
+        tree(ctx, path,
+             {.show_hidden = true, .node_limit = {}, .level_limit = levels, .on_unreadable = options.on_unreadable});
     if (!entries) return std::unexpected(std::move(entries.error()));
     for (TreeEntry& entry : *entries) {
       if (entry.info.is_dir()) listings.try_emplace(entry.path);  // it may be empty

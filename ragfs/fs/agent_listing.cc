@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/walk.h"
 
 namespace ragfs {
 namespace {
@@ -74,6 +75,7 @@ class ListingCollector {
                             Level& next) const {
     if (!listing) {
       if (!is_root && is_absence(listing.error().code)) return {};
+      if (!is_root && skip_unreadable(options_.on_unreadable, parent.path, listing.error())) return {};
       return std::unexpected(std::move(listing.error()));
     }
     std::erase_if(*listing, [&](const FileInfo& info) {

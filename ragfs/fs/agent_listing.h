@@ -28,6 +28,7 @@ struct AgentListingOptions {
   bool show_hidden = false;  // include hidden files; hidden directories are always included
   // Limits the memory for all abstracts together, at the cost of one stat_many() per batch.
   std::optional<uint64_t> max_total_bytes;
+  UnreadableSink on_unreadable;  // as in TreeOptions
 };
 
 struct AgentEntry {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/fs/line_search.h"
+#include "ragfs/fs/walk.h"
 
 namespace ragfs {
 namespace {
@@ -191,7 +192,7 @@ Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions
     if (!search.includes(mount.path)) continue;
     Result<void> searched =
         inner_->grep(ctx, mount.path, search.options_for(mount.path), search.sink_for(mount.path, nested));
-    if (!searched) return searched;
+    if (!searched && !skip_unreadable(options.on_unreadable, mount.path, searched.error())) return searched;
   }
   return {};
 }

@@ -68,6 +68,7 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   WalkRules rules;
   rules.order = WalkOrder::by_name;
   rules.level_limit = options.level_limit;
+  rules.on_unreadable = options.on_unreadable;
   rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
   GlobPage page;
   uint64_t matches = 0;

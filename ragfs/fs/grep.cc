@@ -32,6 +32,7 @@ class Grep {
        const GrepSink& sink, const LinePattern& pattern)
       : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), sink_(sink), pattern_(pattern) {
     matches_left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
+    if (!on_unreadable_ && style.skip_unreadable) on_unreadable_ = [](PathView) {};
     // An exclude path that is not normalized excludes nothing.
     if (PathView::is_normal(options.exclude_path)) exclude_ = PathView::from_normal(options.exclude_path);
   }
@@ -47,6 +48,7 @@ class Grep {
     WalkRules rules;
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
+    rules.on_unreadable = on_unreadable_;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
     rules.enter = [this](const WalkItem& item) { return !should_skip(item); };
     const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
@@ -94,20 +96,9 @@ class Grep {
     return IgnoreRules::Verdict::none;
   }
 
-  // Returns whether the search continues after `error`, and reports the error if so.
-  bool skip_if_unreadable(const Error& error) const {
-    if (!style_.skip_unreadable || error.code != ErrorCode::permission_denied) return false;
-    if (options_.on_unreadable) options_.on_unreadable(error);
-    return true;
-  }
-
   Result<std::vector<FileInfo>> list(PathView dir) {
     Result<std::vector<FileInfo>> entries = source_.directories.list(dir);
-    if (!entries) {
-      const bool skip = dir != root_ && skip_if_unreadable(entries.error());
-      return skip ? Result<std::vector<FileInfo>>{std::in_place} : std::move(entries);
-    }
-    if (!style_.ignore_files) return entries;
+    if (!entries || !style_.ignore_files) return entries;
     // Drop the rules of directories that the walk has left.
     std::erase_if(rules_, [&](const auto& entry) { return !dir.is_within(PathView::from_normal(entry.first)); });
     DirectoryRules found;
@@ -145,7 +136,8 @@ class Grep {
       if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
       Result<Bytes> chunk = source_.read(path, offset, kChunkBytes);
       if (!chunk) {
-        const bool skip = path != root_ && (was_removed(chunk.error()) || skip_if_unreadable(chunk.error()));
+        const bool skip =
+            path != root_ && (was_removed(chunk.error()) || skip_unreadable(on_unreadable_, path, chunk.error()));
         if (!skip) return std::unexpected(std::move(chunk.error()));
         break;
       }
@@ -165,6 +157,7 @@ class Grep {
   const GrepSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
+  UnreadableSink on_unreadable_ = options_.on_unreadable;
   SearchBudget budget_{ctx_};  // limits the CPU time of matching; input earns it and matching spends it
   std::optional<PathView> exclude_;
   uint64_t matches_left_ = 0;  // remaining under node_limit
@@ -181,6 +174,7 @@ Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView r
   std::vector<SearchedFile> files;
   WalkRules rules;
   rules.level_limit = options.recursive ? options.level_limit : 1;
+  if (options.on_unreadable) rules.on_unreadable = [](PathView) {};  // the search itself reports them
   rules.enter = [&](const WalkItem& item) { return !in_excluded_tree(item.path); };
   const Result<void> walked = walk(ctx, root, rules, directories, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind == FileKind::file && !in_excluded_tree(item.path)) {

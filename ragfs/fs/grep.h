@@ -25,7 +25,7 @@ struct GrepStyle {
   bool skip_binary = false;      // LineSearchOptions::skip_binary
   bool ignore_files = false;     // rules of .gitignore and .ignore at and below the root
   bool decode_bom = false;       // LineSearchOptions::decode_bom
-  bool skip_unreadable = false;  // skip files and directories below the root that fail with permission_denied
+  bool skip_unreadable = false;  // skip unreadable files and directories even without GrepOptions::on_unreadable
 
   static GrepStyle everything() { return {}; }
   static GrepStyle local() {

@@ -39,6 +39,19 @@ FlaggedResult<void> with_full_path(FlaggedResult<void> result, PathView full, Pa
   return result;
 }
 
+// Returns the options of a walk inside `mount`. Their `on_unreadable` converts its paths to paths of the whole tree.
+template <typename Options>
+Options options_for_mount(const Mount& mount, const Options& options) {
+  Options converted = options;
+  if (!options.on_unreadable) return converted;
+  converted.on_unreadable = [&mount, &options](PathView path) {
+    // If the whole path is too long, report its nearest ancestor that is not.
+    while (!Path::concat(mount.path, path)) path = path.parent();
+    options.on_unreadable(*Path::concat(mount.path, path));
+  };
+  return converted;
+}
+
 }  // namespace
 
 // An immutable snapshot of the mounts. A few mounts (the usual case) are searched linearly, longest path first. With
@@ -377,7 +390,7 @@ std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std:
 
 Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
-    Result<std::vector<TreeEntry>> entries = m.file_system->tree(ctx, p, options);
+    Result<std::vector<TreeEntry>> entries = m.file_system->tree(ctx, p, options_for_mount(m, options));
     if (!entries) return entries;
     std::erase_if(*entries, [](const TreeEntry& entry) { return is_internal_name(entry.info.name); });
     if (m.path.view().is_root()) return entries;
@@ -389,7 +402,7 @@ Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView pat
 Result<GlobPage> MountTable::glob(const Context& ctx, PathView path, std::string_view pattern,
                                   const GlobOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
-    Result<GlobPage> page = m.file_system->glob(ctx, p, pattern, options);
+    Result<GlobPage> page = m.file_system->glob(ctx, p, pattern, options_for_mount(m, options));
     if (!page) return page;
     std::erase_if(page->entries, [](const GlobEntry& entry) { return is_internal_name(entry.name); });
     if (m.path.view().is_root()) return page;
@@ -400,14 +413,14 @@ Result<GlobPage> MountTable::glob(const Context& ctx, PathView path, std::string
 
 Result<void> MountTable::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   return dispatch(path, [&](const Mount& m, PathView p) -> Result<void> {
-    if (options.exclude_path.empty()) return m.file_system->grep(ctx, p, options, sink);
+    GrepOptions relative = options_for_mount(m, options);
+    if (options.exclude_path.empty()) return m.file_system->grep(ctx, p, relative, sink);
     const Result<Path> exclude = Path::parse(options.exclude_path);
     if (!exclude) return std::unexpected(exclude.error());
     if (path.is_within(*exclude)) {  // nothing to search, but an invalid pattern is still an error
       const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
       return pattern ? Result<void>() : std::unexpected(pattern.error());
     }
-    GrepOptions relative = options;
     const bool applies = exclude->view().is_within(m.path);
     relative.exclude_path = applies ? exclude->view().relative_to(m.path).text() : std::string_view{};
     return m.file_system->grep(ctx, p, relative, sink);

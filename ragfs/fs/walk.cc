@@ -72,8 +72,9 @@ class Walker {
     if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, dir);
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {
-      if (!frames_.empty() && is_absence(entries.error().code)) return {};
-      return std::unexpected(std::move(entries.error()));
+      const bool skip = !frames_.empty() && (is_absence(entries.error().code) ||
+                                             skip_unreadable(rules_.on_unreadable, dir, entries.error()));
+      return skip ? Result<void>() : std::unexpected(std::move(entries.error()));
     }
     std::erase_if(*entries, [](const FileInfo& info) { return is_internal_name(info.name); });
     sort_children(*entries, rules_.order);
@@ -103,6 +104,12 @@ class Walker {
 
 }  // namespace
 
+bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error) {
+  if (!sink || error.code != ErrorCode::permission_denied) return false;
+  sink(path);
+  return true;
+}
+
 Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
                   const WalkVisitor& visit) {
   return Walker(ctx, root, rules, source).run(visit);
@@ -112,7 +119,9 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
                                          const DirectorySource& source) {
   std::vector<TreeEntry> entries;
   if (options.node_limit == 0) return entries;
-  const WalkRules rules{.order = WalkOrder::directories_first, .level_limit = options.level_limit};
+  const WalkRules rules{.order = WalkOrder::directories_first,
+                        .level_limit = options.level_limit,
+                        .on_unreadable = options.on_unreadable};
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
     const bool hidden = !options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name);
     if (!hidden) entries.push_back({std::string(item.path.text()), std::string(item.rel_path), *item.info});

@@ -44,13 +44,17 @@ struct WalkRules {
   std::optional<uint64_t> level_limit;  // maximum depth; 0 visits nothing
   // Optional. Returns whether to descend into a directory. May be called twice for an item, and must be consistent.
   std::function<bool(const WalkItem&)> enter;
+  UnreadableSink on_unreadable;  // as in TreeOptions
 };
 
 // Returns false to end the walk successfully. An error ends the walk with that error.
 using WalkVisitor = std::function<Result<bool>(const WalkItem&)>;
 
+// Returns whether a walk continues after `error` at `path`, and if so passes `path` to `sink`, which may be empty.
+bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error);
+
 // Visits all descendants of `root` in pre-order, except internal names. A subdirectory that is removed after its parent
-// was listed counts as empty; any other listing error ends the walk.
+// was listed counts as empty, and so does one that `on_unreadable` reports. Any other listing error ends the walk.
 // Errors: those of the source and the visitor; timeout.
 Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
                   const WalkVisitor& visit);

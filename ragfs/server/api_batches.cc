@@ -121,6 +121,8 @@ HttpResponse list_abstracts(Services& services, Call& call) {
   const uint64_t wanted = *limit ? static_cast<uint64_t>(**limit) : options.node_limit;
   options.node_limit = wanted + 1;  // the extra entry detects truncation
   options.max_total_bytes = kMaxAbstractsBytes;
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   auto entries = list_with_abstracts(services.fs(), call.context, *path, options);
   if (!entries) return error_reply(entries.error());
   const bool truncated = entries->size() > wanted;
@@ -137,7 +139,7 @@ HttpResponse list_abstracts(Services& services, Call& call) {
     items.push_back(std::move(item));
   }
   const size_t count = items.size();
-  return json_reply({{"entries", std::move(items)}, {"count", count}, {"truncated", truncated}});
+  return json_reply(with_skipped({{"entries", std::move(items)}, {"count", count}, {"truncated", truncated}}, skipped));
 }
 
 HttpResponse write_agent_context(Services& services, Call& call) {

@@ -104,7 +104,8 @@ HttpResponse grep(Services& services, Call& call) {
   });
   if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one response; set limit or stream"});
   if (!summary) return error_reply(summary.error());
-  const Json document = {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}};
+  const Json document = with_skipped(
+      {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}}, summary->skipped);
   std::string text = request->stream ? std::move(lines) + summary->line()
                                      : std::move(matches).insert_into(dump(document) + "\n", "matches");
   response.body = Bytes::from_string(std::move(text));
@@ -127,6 +128,8 @@ HttpResponse glob(Services& services, Call& call) {
   if (!levels) return error_reply(levels.error());
   if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
   if (const std::string* token = call.target.parameter("continuation_token")) options.token = *token;
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   const auto found = services.fs().glob(call.context, *path, *pattern, options);
   if (!found) return error_reply(found.error());
   Json entries = Json::array();
@@ -138,8 +141,9 @@ HttpResponse glob(Services& services, Call& call) {
     entries.push_back(std::move(json));
   }
   Json token = found->next_token.empty() ? Json(nullptr) : Json(found->next_token);
-  return json_reply(
-      {{"entries", std::move(entries)}, {"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}});
+  return json_reply(with_skipped(
+      {{"entries", std::move(entries)}, {"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}},
+      skipped));
 }
 
 HttpResponse tree(Services& services, Call& call) {
@@ -156,6 +160,8 @@ HttpResponse tree(Services& services, Call& call) {
   const auto levels = integer_parameter(call, "level_limit", 0, kMaxCount);
   if (!levels) return error_reply(levels.error());
   if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
+  SkippedPaths skipped;
+  options.on_unreadable = skipped.sink();
   auto found = services.fs().tree(call.context, *path, options);
   if (!found) return error_reply(found.error());
   const bool truncated = found->size() > limit;
@@ -168,7 +174,8 @@ HttpResponse tree(Services& services, Call& call) {
     entries.push_back(std::move(json));
   }
   const size_t count = entries.size();
-  return json_reply({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}});
+  return json_reply(
+      with_skipped({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}}, skipped));
 }
 
 class Digest {

@@ -32,7 +32,7 @@ std::string grep_line(PathView root, const GrepMatch& match) {
 std::string GrepSummary::line() const {
   Json json = {{"type", "summary"}, {"count", count}};
   if (truncated) json["truncated"] = true;
-  return dump(json) + "\n";
+  return dump(with_skipped(std::move(json), skipped)) + "\n";
 }
 
 Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
@@ -40,6 +40,7 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
   const uint64_t limit = options.node_limit.value_or(UINT64_MAX);
   if (limit != UINT64_MAX) options.node_limit = limit + 1;
   GrepSummary summary;
+  options.on_unreadable = summary.skipped.sink();
   bool stopped = false;
   const auto look_ahead_at_limit = [&] {
     if (summary.count == limit) ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookAheadMs));

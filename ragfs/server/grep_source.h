@@ -13,6 +13,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/skipped_paths.h"
 #include "ragfs/server/http_message.h"
 
 namespace ragfs::server {
@@ -20,6 +21,7 @@ namespace ragfs::server {
 struct GrepSummary {
   uint64_t count = 0;
   bool truncated = false;  // the search stopped at node_limit, and more matches exist or may exist
+  SkippedPaths skipped;
   // The last line of a stream, with its newline.
   std::string line() const;
 };

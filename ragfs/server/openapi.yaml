@@ -1099,12 +1099,24 @@ components:
               info: {$ref: '#/components/schemas/FileInfo'}
               error: {type: string}
               kind: {type: string}
+    Skipped:
+      description: The first 1,000 paths that a walk skipped for lack of permission. Absent if there are none.
+      type: array
+      items:
+        type: object
+        additionalProperties: false
+        required: [path]
+        properties:
+          path: {type: string}
+          path_b64: {type: string}
     AgentListing:
       type: object
       additionalProperties: false
       required: [entries, count, truncated]
       properties:
         truncated: {type: boolean}
+        skipped: {$ref: '#/components/schemas/Skipped'}
+        skipped_count: {type: integer, minimum: 1}
         count: {type: integer, minimum: 0}
         entries:
           type: array
@@ -1209,6 +1221,8 @@ components:
       required: [matches, count, truncated]
       properties:
         truncated: {type: boolean}
+        skipped: {$ref: '#/components/schemas/Skipped'}
+        skipped_count: {type: integer, minimum: 1}
         matches: {type: array, items: {$ref: '#/components/schemas/Match'}}
         count: {type: integer, minimum: 0}
     Digest:
@@ -1226,6 +1240,8 @@ components:
       required: [entries, next_token, truncated]
       properties:
         truncated: {type: boolean}
+        skipped: {$ref: '#/components/schemas/Skipped'}
+        skipped_count: {type: integer, minimum: 1}
         next_token: {type: [string, 'null']}
         entries:
           type: array
@@ -1247,6 +1263,8 @@ components:
       required: [entries, count, truncated]
       properties:
         truncated: {type: boolean}
+        skipped: {$ref: '#/components/schemas/Skipped'}
+        skipped_count: {type: integer, minimum: 1}
         count: {type: integer, minimum: 0}
         entries:
           type: array

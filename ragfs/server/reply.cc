@@ -70,6 +70,13 @@ Json file_json(const FileInfo& info) {
   return json;
 }
 
+Json with_skipped(Json document, const SkippedPaths& skipped) {
+  if (skipped.count == 0) return document;
+  for (const std::string& path : skipped.paths) document["skipped"].push_back(json_with_name("path", path));
+  document["skipped_count"] = skipped.count;
+  return document;
+}
+
 std::string rfc3339(int64_t ns) {
   int64_t seconds = ns / 1'000'000'000;
   int64_t fraction_ns = ns % 1'000'000'000;

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "ragfs/file_system.h"
+#include "ragfs/fs/skipped_paths.h"
 #include "ragfs/json/json.h"
 #include "ragfs/server/http_message.h"
 
@@ -21,6 +22,8 @@ unsigned status_of(ErrorCode code);
 
 // Returns the file metadata in the format of AGFS: {"name", "size", "mode", "modTime", "isDir", "meta"}.
 Json file_json(const FileInfo& info);
+// Returns the reply of a walk: `document`, plus "skipped" and "skipped_count" if the walk skipped anything.
+Json with_skipped(Json document, const SkippedPaths& skipped);
 // Formats nanoseconds since the Unix epoch, such as "2026-01-31T23:59:59.123456789Z".
 std::string rfc3339(int64_t ns);
 

@@ -136,7 +136,7 @@ int64_t InvalidationWorker::next_due_ns(int64_t now_ns) {
 }
 
 bool InvalidationWorker::deletes_may_be_undone() const {
-  return tiers_.provider().capabilities().may_resurrect && rule_enabled(Rule::kResurrectKeepsRecords);
+  return tiers_.provider().may_resurrect() && rule_enabled(Rule::kResurrectKeepsRecords);
 }
 
 void InvalidationWorker::drop_record(const AffectedObject& object, uint64_t sequence) {
@@ -225,7 +225,7 @@ void InvalidationWorker::expire(int64_t now_ns) {
   next_expiry_ns_ = now_ns + kExpiryEveryNs;
   if (table_.marked() > 0) table_.expire_marks(now_ns);
   const int64_t ttl_ns = clock_.ttl_ms() * kNsPerMs;
-  if (ttl_ns == 0 || !tiers_.provider().capabilities().may_resurrect) return;
+  if (ttl_ns == 0 || !tiers_.provider().may_resurrect()) return;
   if (checkpoints_.size() < kMaxCheckpoints) checkpoints_.push_back({table_.clock(), running_.fills.last_issued(), 0});
   for (Checkpoint& checkpoint : checkpoints_) {
     if (checkpoint.ended_ns != 0) continue;

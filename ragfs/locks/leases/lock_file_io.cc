@@ -24,6 +24,10 @@ constexpr size_t kMaxListingPages = 1'000;
 constexpr size_t kMaxAbandonedTokens = 4'096;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
+  // The caller can act on these, so they keep their kind.
+  if (error.code == ErrorCode::permission_denied || error.sys_errno == EROFS) {
+    return fail(error.code, "cannot access the files of a path lock: " + error.message, error.sys_errno);
+  }
   return fail(ErrorCode::internal, "lock I/O error: " + error.text());
 }
 
@@ -169,6 +173,9 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
     const Result<std::vector<FileInfo>> entries =
         prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current);
     if (!entries && is_absence(entries.error().code)) continue;
+    // An unreadable directory may contain another user's lock, unless it is the one that fsck owns.
+    if (!entries && entries.error().code == ErrorCode::permission_denied && current.view().name() == "lost+found")
+      continue;
     if (!entries) return lock_io_error(entries.error());
     for (const FileInfo& entry : *entries) {
       if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
