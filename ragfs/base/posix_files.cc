@@ -4,6 +4,7 @@
 #include <linux/openat2.h>
 #include <sys/ioctl.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -54,7 +55,17 @@ class SystemFiles final : public PosixFiles {
     return or_negated_errno(::fstatat(dir_fd, path, out, flags));
   }
   int statx(int dir_fd, const char* path, int flags, unsigned mask, struct statx* out) override {
-    return or_negated_errno(::statx(dir_fd, path, flags, mask, out));
+    int result = or_negated_errno(::statx(dir_fd, path, flags, mask, out));
+    if (result != -EPERM && result != -ENOSYS) return result;
+    // Older container runtimes filter statx. Report the fields that identify the file.
+    struct stat status = {};
+    result = fstatat(dir_fd, path, &status, flags);
+    *out = {};
+    out->stx_mask = STATX_INO;
+    out->stx_ino = status.st_ino;
+    out->stx_dev_major = major(status.st_dev);
+    out->stx_dev_minor = minor(status.st_dev);
+    return result;
   }
   ssize_t getdents64(int fd, void* buffer, size_t size_bytes) override {
     return or_negated_errno(::syscall(SYS_getdents64, fd, buffer, size_bytes));
@@ -64,7 +75,11 @@ class SystemFiles final : public PosixFiles {
     return or_negated_errno(::readlinkat(dir_fd, path, buffer, size_bytes));
   }
   int faccessat(int dir_fd, const char* path, int mode, int flags) override {
-    return or_negated_errno(::faccessat(dir_fd, path, mode, flags));
+    const int result = or_negated_errno(::faccessat(dir_fd, path, mode, flags));
+    // glibc uses faccessat2, which older container runtimes filter. The older call checks the real user and group.
+    const bool retry =
+        result == -EPERM && flags == AT_EACCESS && ::getuid() == ::geteuid() && ::getgid() == ::getegid();
+    return retry ? static_cast<int>(or_negated_errno(::syscall(SYS_faccessat, dir_fd, path, mode))) : result;
   }
 
   int ftruncate(int fd, off_t size_bytes) override { return or_negated_errno(::ftruncate(fd, size_bytes)); }

@@ -61,6 +61,11 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
       use.enclosing.push_back(hash64(outer.identity));
       if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
     }
+    // A process without statx knows this directory by another identity. The two must still see each other's locks.
+    if (const std::string alias = identity_without_birth_time(use.identity); alias != use.identity) {
+      use.enclosing.push_back(hash64(alias));
+      use.directories[use.enclosing.back()] = directory;
+    }
   }
   // Never the database file itself: closing any descriptor of it would drop SQLite's POSIX locks.
   if (config.type == "sqlfs" && use.identity.starts_with("sqlite:") && !use.process_local) {

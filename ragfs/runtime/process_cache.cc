@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/cache/recovery/last_writer_record.h"
 #include "ragfs/cache/recovery/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"

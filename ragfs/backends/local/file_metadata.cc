@@ -38,7 +38,7 @@ int read_xattr_buffer(std::string& out, const Get& get) {
 int read_xattrs(PosixFiles& files, int fd, Xattrs& xattrs) {
   std::string names;
   const int listed = read_xattr_buffer(names, [&](char* to, size_t size) { return files.flistxattr(fd, to, size); });
-  if (listed < 0) return listed == -EOPNOTSUPP ? 0 : listed;
+  if (listed < 0) return listed == -EOPNOTSUPP || listed == -ENOSYS ? 0 : listed;
   for (size_t position = 0; position < names.size();) {
     const std::string name(names.c_str() + position);
     position += name.size() + 1;

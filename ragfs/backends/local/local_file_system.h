@@ -34,7 +34,7 @@ class LocalFileSystem final : public FileSystem {
  public:
   // `files` makes the system calls. `clock` must be the clock that the kernel uses for file times. Both must outlive
   // the file system.
-  // Errors: config; plugin if the root is missing or not a directory; not_supported on Linux older than 5.6.
+  // Errors: config; plugin if the root is missing or not a directory.
   static Result<std::unique_ptr<LocalFileSystem>> open(const LocalConfig& config,
                                                        PosixFiles& files = PosixFiles::system(),
                                                        const Clock& clock = Clock::system_coarse());
@@ -69,6 +69,7 @@ class LocalFileSystem final : public FileSystem {
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
 
+  // Not atomic if rename(2) fails with EXDEV; see StepwiseMove.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
@@ -164,8 +165,6 @@ class LocalFileSystem final : public FileSystem {
   // Locks the file against other compare_and_* calls. Returns nullopt if it is missing or differs from `expected`.
   Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
-  // Copies `size` bytes between descriptors. Returns 0 or a negated errno, which is -ENODATA if the source is shorter.
-  int copy_bytes(int from, int to, uint64_t size) const;
   // ensure_parent_dirs() and remove(), leaving the sync to the caller.
   Result<void> make_parents(TrackedCall& call, PathView path, uint32_t mode, DirectorySyncs& directories);
   Result<NamedEntry> remove_entry(TrackedCall& call, PathView path);
@@ -183,8 +182,8 @@ class LocalFileSystem final : public FileSystem {
   // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
   Result<NamedEntry> find_entry(TrackedCall& call, PathView path, struct stat& status) const;
   bool may_be_same_entry(const NamedEntry& a, const NamedEntry& b) const;
-  Result<void> rename_entry(PathView from, const NamedEntry& old_entry, const struct stat& source, PathView to,
-                            const NamedEntry& new_entry);
+  Result<void> rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry, const struct stat& source,
+                            PathView to, const NamedEntry& new_entry);
 
   const LocalConfig config_;
   PosixFiles& files_;

@@ -41,13 +41,6 @@ TEST_F(LocalFileSystemTest, ValidatesConfig) {
             "plugin error: base path is not a directory: " + config.root_dir);
 }
 
-TEST_F(LocalFileSystemTest, RequiresOpenat2) {
-  files.add(Fault("openat2", ENOSYS));
-  LocalConfig config;
-  config.root_dir = root;
-  EXPECT_EQ(kind(LocalFileSystem::open(config, files)), "not_supported");
-}
-
 TEST_F(LocalFileSystemTest, IdentityFollowsDirectoryNotPath) {
   const std::string identity = fs->traits().identity;
   EXPECT_TRUE(identity.starts_with("local:")) << identity;

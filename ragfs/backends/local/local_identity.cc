@@ -102,6 +102,10 @@ Result<std::string> local_identity(PosixFiles& files, int directory_fd, const st
   return fmt::format("local:{}:{}:{}", makedev(status.stx_dev_major, status.stx_dev_minor), status.stx_ino, birth_ns);
 }
 
+std::string identity_without_birth_time(const std::string& identity) {
+  return identity.substr(0, identity.rfind(':')) + ":0";
+}
+
 std::vector<EnclosingDirectory> enclosing_directories(const std::string& directory, PosixFiles& files) {
   const std::vector<EnclosingDirectory> chain = walk_to_root(directory, files);
   if (chain.empty()) return {};

@@ -14,6 +14,9 @@ namespace ragfs {
 // Returns "local:DEVICE:INODE:BIRTH_NS". `display_path` is used only in error messages. Errors: those of statx(2).
 Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& display_path);
 
+// Returns the identity that the same directory has in a process that cannot read birth times, because it lacks statx.
+std::string identity_without_birth_time(const std::string& identity);
+
 struct EnclosingDirectory {
   std::string identity;
   std::string path;  // empty if it encloses the directory only through another mount

@@ -61,14 +61,11 @@ Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_d
   }
   if (fd < 0) return std::unexpected(error_from_errno(-fd, root_dir));
   LocalPaths paths(files, OwnedFd(files, fd), root_dir, std::move(mount_path));
-  const OwnedFd probe(files, files.openat2(fd, ".", O_PATH | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS));
-  if (probe.get() == -EACCES) return std::unexpected(error_from_errno(EACCES, root_dir));
-  if (!probe) {
-    return fail(
-        ErrorCode::not_supported,
-        fmt::format("{}: localfs needs openat2 (Linux 5.6 or newer, allowed by the container's seccomp profile)",
-                    root_dir),
-        -probe.get());
+  const auto probe = [&] { return OwnedFd(files, paths.resolve(fd, ".", O_PATH | O_CLOEXEC, Symlinks::reject)); };
+  // Any error counts, because a seccomp filter can choose the errno. A real problem fails the second probe too.
+  paths.has_openat2_ = static_cast<bool>(probe());
+  if (!paths.has_openat2_) {
+    if (const OwnedFd again = probe(); !again) return std::unexpected(error_from_errno(-again.get(), root_dir));
   }
   std::string real;
   if (paths.host_path_of(fd, real) == 0) paths.root_dir_ = std::move(real);
@@ -111,6 +108,13 @@ PathView LocalPaths::boundary(const Context& ctx) const {
   return root.is_within(mount_path_) ? root.relative_to(mount_path_) : PathView();
 }
 
+int LocalPaths::resolve(int dir_fd, const char* relative, int flags, Symlinks symlinks) const {
+  if (!has_openat2_) return resolve_without_openat2(*files_, dir_fd, relative, flags, symlinks);
+  // RESOLVE_NO_SYMLINKS cannot leave `dir_fd`, because the callers' paths are normalized.
+  const uint64_t how = symlinks == Symlinks::reject ? RESOLVE_NO_SYMLINKS : RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS;
+  return retry_interrupted([&] { return files_->openat2(dir_fd, relative, flags, 0, how); });
+}
+
 int LocalPaths::open_following(const Context& ctx, PathView path, int flags) const {
   if (!ctx.is_confined()) {
     const int fd = open_beneath(root_.get(), path, flags);
@@ -120,9 +124,8 @@ int LocalPaths::open_following(const Context& ctx, PathView path, int flags) con
   const PathView boundary_path = boundary(ctx);
   if (!path.is_within(boundary_path)) return -EXDEV;
   const RelativePath relative(boundary_path);
-  const OwnedFd dir(*files_, retry_interrupted([&] {
-    return files_->openat2(root_.get(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS);
-  }));
+  const OwnedFd dir(*files_,
+                    resolve(root_.get(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, Symlinks::reject));
   if (!dir) return dir.get() == -ELOOP ? -EXDEV : dir.get();
   return open_beneath(dir.get(), path.relative_to(boundary_path), flags);
 }
@@ -130,23 +133,21 @@ int LocalPaths::open_following(const Context& ctx, PathView path, int flags) con
 int LocalPaths::open_beneath(int dir_fd, PathView path, int flags) const {
   const RelativePath relative(path);
   for (int attempt = 0; attempt < kMaxResolveAttempts; ++attempt) {
-    const int fd = files_->openat2(dir_fd, relative.c_str(), flags, 0, RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
-    if (fd != -EAGAIN && fd != -EINTR) return fd;
+    const int fd = resolve(dir_fd, relative.c_str(), flags, Symlinks::beneath);
+    if (fd != -EAGAIN) return fd;
   }
   return -ELOOP;
 }
 
 int LocalPaths::open_absolute_link(const char* relative, int flags) const {
   // The target may be outside the root. O_PATH locates it without opening it for reading or writing.
-  const int target_fd =
-      retry_interrupted([&] { return files_->openat2(root_.get(), relative, O_PATH | O_CLOEXEC, 0, 0); });
+  const int target_fd = retry_interrupted([&] { return files_->openat(root_.get(), relative, O_PATH | O_CLOEXEC, 0); });
   if (target_fd < 0) return target_fd;
   const OwnedFd target(*files_, target_fd);
   std::string inside;
   if (const int result = relative_path_of(target_fd, inside); result < 0) return result;
   if (inside.empty()) inside = ".";
-  return retry_interrupted(
-      [&] { return files_->openat2(root_.get(), inside.c_str(), flags, 0, RESOLVE_NO_SYMLINKS | RESOLVE_BENEATH); });
+  return resolve(root_.get(), inside.c_str(), flags, Symlinks::reject);
 }
 
 Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
@@ -176,8 +177,7 @@ Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags)
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
   const RelativePath relative(path);
   const int open_flags = safe_flags(flags);
-  int fd = retry_interrupted(
-      [&] { return files_->openat2(root_.get(), relative.c_str(), open_flags, 0, RESOLVE_NO_SYMLINKS); });
+  int fd = resolve(root_.get(), relative.c_str(), open_flags, Symlinks::reject);
   bool via_symlink = false;
   if (fd == -ELOOP) {
     via_symlink = true;
@@ -209,8 +209,7 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   }
   const RelativePath relative(parent);
   constexpr int kFlags = O_PATH | O_DIRECTORY | O_CLOEXEC;
-  int fd =
-      retry_interrupted([&] { return files_->openat2(root_.get(), relative.c_str(), kFlags, 0, RESOLVE_NO_SYMLINKS); });
+  int fd = resolve(root_.get(), relative.c_str(), kFlags, Symlinks::reject);
   if (fd == -ELOOP) {
     entry.via_symlink = true;
     call.flags.aliased = true;

@@ -1,6 +1,7 @@
 // LocalPaths: resolves localfs paths to descriptors, and guarantees that they stay below the root directory.
 //
-// Every lookup starts at an open descriptor of the root and uses openat2 (Linux 5.6). Nothing is cached.
+// Every lookup starts at an open descriptor of the root and uses openat2 (Linux 5.6), or else an equivalent in
+// user space (path_resolver.h). Nothing is cached.
 // 1. The first attempt forbids symlinks. It succeeds for nearly every path and costs one system call.
 // 2. If the path contains a symlink, it is resolved again with RESOLVE_BENEATH.
 // 3. RESOLVE_BENEATH rejects absolute links. If the target of such a link is below the root, it is opened by its
@@ -15,6 +16,7 @@
 
 #include <string>
 
+#include "ragfs/backends/local/path_resolver.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/fs/tracked_call.h"
 #include "ragfs/path.h"
@@ -53,7 +55,7 @@ struct Target {
 
 class LocalPaths {
  public:
-  // Errors: plugin (missing or not a directory; the messages are upstream's), not_supported (old kernel).
+  // Errors: plugin (missing or not a directory; the messages are upstream's), permission_denied.
   static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
   int root_fd() const { return root_.get(); }
@@ -87,6 +89,7 @@ class LocalPaths {
   // The directory of this file system that the caller's links must stay in.
   PathView boundary(const Context& ctx) const;
   // These return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
+  int resolve(int dir_fd, const char* relative, int flags, Symlinks symlinks) const;
   int open_following(const Context& ctx, PathView path, int flags) const;
   int open_beneath(int dir_fd, PathView path, int flags) const;
   int open_absolute_link(const char* relative, int flags) const;
@@ -100,6 +103,7 @@ class LocalPaths {
   OwnedFd root_;
   std::string root_dir_;
   Path mount_path_;
+  bool has_openat2_ = true;
 };
 
 // Modes of new entries, before the umask is applied.

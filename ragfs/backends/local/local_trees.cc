@@ -7,6 +7,7 @@
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/stepwise_move.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
@@ -243,7 +244,7 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
     if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
     auto new_entry = paths_.open_parent(call, to);
     if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-    return rename_entry(from, old_entry, source, to, *new_entry);
+    return rename_entry(ctx, from, old_entry, source, to, *new_entry);
   });
 }
 
@@ -272,8 +273,8 @@ Result<void> LocalFileSystem::sync_before_replacing(PathView from, const NamedEn
   return check_synced(syncer_.sync_file(fd.get()), from);
 }
 
-Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_entry, const struct stat& source,
-                                           PathView to, const NamedEntry& new_entry) {
+Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry,
+                                           const struct stat& source, PathView to, const NamedEntry& new_entry) {
   const char* const old_name = old_entry.name.c_str();
   const char* const new_name = new_entry.name.c_str();
   struct stat target = {};
@@ -293,8 +294,14 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
-  if ((result == -ENOTEMPTY || result == -EEXIST) && remove_stale_temps(new_entry.dir_fd, new_name)) {
-    result = retry_interrupted(move);
+  if (result == -ENOTEMPTY || result == -EEXIST || result == -EXDEV) {
+    StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, ctx, from, to);
+    const bool resumes = S_ISDIR(source.st_mode) && stepwise.was_interrupted(new_entry);
+    if (!resumes && remove_stale_temps(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
+    if (resumes || result == -EXDEV) {
+      if (auto moved = stepwise.run(old_entry, source, new_entry); !moved) return moved;
+      result = 0;
+    }
   }
   if (result < 0) return fail_rename(result, from, to);
   if (durability != Durability::sync) return {};
@@ -317,35 +324,8 @@ FlaggedResult<void> LocalFileSystem::replace(const Context& ctx, PathView from, 
     if (from.is_within(to)) return fail(ErrorCode::is_a_directory, std::string(to.text()), EISDIR);
     auto new_entry = paths_.open_parent(call, to);
     if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-    return rename_entry(from, *old_entry, source, to, *new_entry);
+    return rename_entry(ctx, from, *old_entry, source, to, *new_entry);
   });
-}
-
-int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
-  constexpr size_t kChunkBytes = 1UL << 30;
-  constexpr size_t kBufferBytes = size_t{256} << 10;
-  off_t offset = 0;
-  std::string buffer;  // allocated only if copy_file_range does not support these files
-  while (static_cast<uint64_t>(offset) < size) {
-    const uint64_t remaining = size - static_cast<uint64_t>(offset);
-    if (buffer.empty()) {
-      const ssize_t copied = files_.copy_file_range(from, &offset, to, std::min<uint64_t>(remaining, kChunkBytes));
-      if (copied > 0 || copied == -EINTR) continue;
-      if (copied == 0) return -ENODATA;
-      const bool unsupported = copied == -EXDEV || copied == -EINVAL || copied == -ENOSYS || copied == -EOPNOTSUPP;
-      if (!unsupported) return static_cast<int>(copied);
-      buffer.resize(std::min<uint64_t>(remaining, kBufferBytes));
-    }
-    const ssize_t bytes_read =
-        pread_fully(files_, from, buffer.data(), std::min<uint64_t>(remaining, buffer.size()), offset);
-    if (bytes_read < 0) return static_cast<int>(bytes_read);
-    if (bytes_read == 0) return -ENODATA;
-    const WriteProgress progress =
-        write_fully(files_, to, std::string_view(buffer.data(), static_cast<size_t>(bytes_read)));
-    if (progress.error != 0) return progress.error;
-    offset += bytes_read;
-  }
-  return 0;
 }
 
 Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, PathView from, PathView to,
@@ -379,7 +359,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, from, *source);
     if (!lock) return std::unexpected(lock.error());
     staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
-    const int copied = copy_bytes(source->fd.get(), (*temp)->fd(), staged.result.bytes);
+    const int copied = copy_bytes(files_, source->fd.get(), (*temp)->fd(), staged.result.bytes);
     if (copied < 0 && copied != -ENODATA) return fail_errno(copied, to);
     RAGFS_PAUSE_POINT("localfs.copied");
     const Result<bool> changed = has_changed(from, *source);

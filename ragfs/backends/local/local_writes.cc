@@ -291,6 +291,12 @@ Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_com
   lock.l_len = RewriteLock::kOffset;  // all bytes before the one that RewriteLock locks
   const int locked = retry_interrupted([&] { return files_.try_lock(fd.get(), &lock); });
   if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
+  if (locks_are_unsupported(locked)) {
+    return fail(
+        ErrorCode::not_supported,
+        fmt::format("{}: compare-and-swap needs file locks (F_OFD_SETLK), which this file system lacks", path.text()),
+        -locked);
+  }
   if (locked < 0) return fail_errno(locked, path);
   ScopedUnlock unlock(fd.get());
   // The previous lock holder may have replaced the file. Check that the name still refers to the locked inode.

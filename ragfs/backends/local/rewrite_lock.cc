@@ -25,6 +25,10 @@ struct flock rewrite_range(short type) {
 
 }  // namespace
 
+bool locks_are_unsupported(int result) {
+  return result == -ENOLCK || result == -ENOSYS || result == -EINVAL || result == -EOPNOTSUPP || result == -EPERM;
+}
+
 Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                           Deadline deadline) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWaitMs));
@@ -35,7 +39,7 @@ Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int
         range.l_type != F_UNLCK && range.l_start != kOffset) {
       result = 0;  // another program has locked the whole file, which also blocks rewrites
     }
-    if (result == 0 || result == -ENOLCK) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
+    if (result == 0 || locks_are_unsupported(result)) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
     if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);
     if (deadline.expired() || should_abandon_wait()) {
       return fail(ErrorCode::would_block,

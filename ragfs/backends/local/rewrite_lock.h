@@ -17,6 +17,9 @@
 
 namespace ragfs {
 
+// Returns whether the result of PosixFiles::try_lock() means that the file system or the sandbox has no such locks.
+bool locks_are_unsupported(int result);
+
 class RewriteLock {
  public:
   enum class Mode : uint8_t { shared, exclusive };

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <fstream>
 
@@ -26,6 +27,11 @@ constexpr int kMaxNameAttempts = 4;  // a name is taken only if two random insta
 
 bool is_hex(std::string_view text) { return text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
 
+// Returns whether the kernel or the file system may lack a call, or a seccomp filter may have denied it.
+bool is_unsupported(int result) {
+  return result == -EINVAL || result == -ENOSYS || result == -EOPNOTSUPP || result == -EPERM;
+}
+
 // A PID is meaningful only within one boot and one PID namespace.
 std::string machine_token() {
   std::string boot;
@@ -43,6 +49,8 @@ std::string TempNames::next() {
   return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(::getpid()), instance_id_,
                      counter_.fetch_add(1, std::memory_order_relaxed));
 }
+
+std::string TempNames::fixed(uint64_t id) { return fmt::format("{}00000000-00000000-{:016x}", kPrefix, id); }
 
 bool TempNames::is_temp(std::string_view name) noexcept {
   return name.size() == kNameBytes && name.starts_with(kPrefix) && name[kPidOffset - 1] == '-' &&
@@ -107,14 +115,53 @@ TempFile::~TempFile() {
 
 int TempFile::rename_to(const char* name, bool exclusive) {
   constexpr unsigned kNoReplace = 1;  // RENAME_NOREPLACE
-  const int result = retry_interrupted(
-      [&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, exclusive ? kNoReplace : 0); });
-  if (result == -EINVAL && exclusive) {
-    // The file system lacks RENAME_NOREPLACE. linkat also fails if `name` exists. The destructor removes the old name.
-    return retry_interrupted([&] { return files_.linkat(dir_fd_, temp_name_.c_str(), dir_fd_, name); });
-  }
-  if (result == 0) temp_name_.clear();
+  const auto rename = [&](unsigned flags) {
+    const int renamed =
+        retry_interrupted([&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, flags); });
+    if (renamed == 0) temp_name_.clear();
+    return renamed;
+  };
+  int result = rename(exclusive ? kNoReplace : 0);
+  if (!exclusive || !is_unsupported(result)) return result;
+  // linkat also fails if `name` exists. The destructor removes the old name.
+  result = retry_interrupted([&] { return files_.linkat(dir_fd_, temp_name_.c_str(), dir_fd_, name); });
+  if (!is_unsupported(result)) return result;
+  // There are no hard links either, as on many FUSE file systems. O_EXCL still selects one winner, but readers can see
+  // an empty file until the rename.
+  const OwnedFd reserved(files_, retry_interrupted([&] {
+                           return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+                         }));
+  if (!reserved) return reserved.get();
+  result = rename(0);
+  if (result < 0) (void)files_.unlinkat(dir_fd_, name, 0);
   return result;
+}
+
+int copy_bytes(PosixFiles& files, int from, int to, uint64_t size) {
+  constexpr size_t kChunkBytes = 1UL << 30;
+  constexpr size_t kBufferBytes = size_t{256} << 10;
+  off_t offset = 0;
+  std::string buffer;  // allocated only if copy_file_range does not support these files
+  while (static_cast<uint64_t>(offset) < size) {
+    const uint64_t remaining = size - static_cast<uint64_t>(offset);
+    if (buffer.empty()) {
+      const ssize_t copied = files.copy_file_range(from, &offset, to, std::min<uint64_t>(remaining, kChunkBytes));
+      if (copied > 0 || copied == -EINTR) continue;
+      if (copied == 0) return -ENODATA;
+      const bool unsupported = copied == -EXDEV || is_unsupported(static_cast<int>(copied));
+      if (!unsupported) return static_cast<int>(copied);
+      buffer.resize(std::min<uint64_t>(remaining, kBufferBytes));
+    }
+    const ssize_t bytes_read =
+        pread_fully(files, from, buffer.data(), std::min<uint64_t>(remaining, buffer.size()), offset);
+    if (bytes_read < 0) return static_cast<int>(bytes_read);
+    if (bytes_read == 0) return -ENODATA;
+    const WriteProgress progress =
+        write_fully(files, to, std::string_view(buffer.data(), static_cast<size_t>(bytes_read)));
+    if (progress.error != 0) return progress.error;
+    offset += bytes_read;
+  }
+  return 0;
 }
 
 }  // namespace ragfs

@@ -26,6 +26,9 @@ class TempNames {
   // Returns a name that is unique across threads, processes and machines.
   std::string next();
 
+  // Returns a name that depends only on `id`. Such a file becomes stale only by age.
+  static std::string fixed(uint64_t id);
+
   // Returns whether `name` has the form of a temporary file's name.
   static bool is_temp(std::string_view name) noexcept;
   // Returns whether any component of `path` has that form.
@@ -76,5 +79,8 @@ class TempFile {
   std::string temp_name_;  // "" once renamed
   OwnedFd fd_;
 };
+
+// Copies `size` bytes between descriptors. Returns 0 or a negated errno, which is -ENODATA if the source is shorter.
+int copy_bytes(PosixFiles& files, int from, int to, uint64_t size);
 
 }  // namespace ragfs

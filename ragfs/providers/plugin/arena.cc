@@ -1,5 +1,7 @@
 #include "ragfs/providers/plugin/arena.h"
 
+#include <fcntl.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -7,9 +9,28 @@
 #include <cerrno>
 
 namespace ragfs::engine {
+namespace {
+
+// Returns a descriptor, or -1 and sets errno.
+int create_shared_memory(uint64_t size_bytes) {
+  int fd = ::memfd_create("ragfs-engine", MFD_CLOEXEC);
+  if (fd >= 0 || (errno != ENOSYS && errno != EPERM)) return fd;
+  char name[] = "/dev/shm/ragfs-engine-XXXXXX";
+  fd = ::mkostemp(name, O_CLOEXEC);
+  if (fd < 0) return fd;
+  ::unlink(name);
+  // /dev/shm is small in containers. Without a reservation, using the memory could raise SIGBUS.
+  const int error = ::posix_fallocate(fd, 0, static_cast<off_t>(size_bytes));
+  if (error == 0) return fd;
+  ::close(fd);
+  errno = error;
+  return -1;
+}
+
+}  // namespace
 
 Result<std::unique_ptr<Arena>> Arena::create(uint64_t size_bytes) {
-  const int fd = ::memfd_create("ragfs-engine", MFD_CLOEXEC);
+  const int fd = create_shared_memory(size_bytes);
   if (fd < 0) return fail(ErrorCode::full, "cannot allocate shared memory for the engine host", errno);
   void* memory = MAP_FAILED;
   if (::ftruncate(fd, static_cast<off_t>(size_bytes)) == 0) {

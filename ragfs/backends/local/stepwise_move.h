@@ -1,0 +1,60 @@
+// StepwiseMove: moves a file or a directory of localfs when rename(2) fails with EXDEV.
+//
+// That happens for a directory in a lower layer of overlayfs, such as a container image, and between two mounts below
+// the root. The move creates each directory at the target and renames the files one by one. A file that cannot be
+// renamed either is copied, synced and then removed. The move is not atomic, but each file always has at least one
+// name.
+//
+// While a directory is being moved, the target contains a marker file that names the source. It allows the same move to
+// continue after a failure or a crash. The marker has the name of a temporary file, so it is hidden, and it is removed
+// once it is stale.
+// Thread-safety: an object belongs to one call.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/syncer.h"
+#include "ragfs/backends/local/temp_files.h"
+
+namespace ragfs {
+
+class StepwiseMove {
+ public:
+  // `syncer` is null if the mount does not sync. All arguments must outlive the object.
+  StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer* syncer, const Context& ctx, PathView from,
+               PathView to);
+
+  // Returns whether `target` is what an interrupted move of the same source left behind.
+  bool was_interrupted(const NamedEntry& target) const;
+  // Errors: those of FileSystem::rename(), permission_denied and invalid_operation, all before anything has changed;
+  // io, full or timeout if the move has begun and must be repeated.
+  Result<void> run(const NamedEntry& source, const struct stat& status, const NamedEntry& target);
+
+ private:
+  Result<void> check_target(const NamedEntry& target) const;
+  // Checks that all of the directory `source` can be moved to the device `target_device`.
+  Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, dev_t target_device) const;
+
+  // These return 0 or a negated errno.
+  int list_names(int dir_fd, std::vector<std::string>& names) const;
+  int move_directory(const NamedEntry& source, const struct stat& status, const NamedEntry& target, bool is_top);
+  int move_child(const NamedEntry& source, const NamedEntry& target);
+  int copy_and_unlink(const NamedEntry& source, const struct stat& status, const NamedEntry& target);
+  int copy_file(const NamedEntry& source, const struct stat& status, const NamedEntry& target);
+  int copy_symlink(const NamedEntry& source, const struct stat& status, const NamedEntry& target);
+  int copy_attributes(const NamedEntry& source, const struct stat& status, int fd) const;
+  int sync_directory(int dir_fd) const;
+
+  PosixFiles& files_;
+  TempNames& temp_names_;
+  Syncer* const syncer_;
+  const Context& ctx_;
+  const PathView from_;
+  const PathView to_;
+  const std::string marker_name_;
+  std::string current_name_;  // of the entry that is being moved, for error messages
+};
+
+}  // namespace ragfs
