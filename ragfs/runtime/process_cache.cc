@@ -107,6 +107,12 @@ Result<std::string> make_state_dir(const Config& config) {
   Result<void> usable = directory.check_outside(served);
   if (usable) usable = directory.make();
   if (!usable) return std::unexpected(usable.error());
+  // The default directory can be on a read-only file system, or belong to another user. It is then used only if it has
+  // a last-writer record: writing without updating that record could make a later warm start serve stale data.
+  const int writable = directory.files().faccessat(AT_FDCWD, directory.path().c_str(), W_OK, AT_EACCESS);
+  if (writable < 0 && config.cache.state_dir.empty() && !LastWriterFile(directory).read().value_or(std::nullopt)) {
+    return std::unexpected(error_from_errno(-writable, directory.path()));
+  }
   return directory.path();
 }
 

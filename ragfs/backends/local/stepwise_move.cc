@@ -57,7 +57,7 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
   if (result == 0) result = stat_fd(files_, target.dir_fd, target_dir);
   if (result < 0) return fail_errno(result, from_);
   if (auto allowed = check_target(target); !allowed) return allowed;
-  if (auto allowed = check_source(source, from_, source_dir.st_dev, target_dir.st_dev); !allowed) return allowed;
+  if (auto allowed = check_source(source, from_, source_dir.st_dev, target_dir); !allowed) return allowed;
   result = move_directory(source, status, target, /*is_top=*/true);
   if (result == 0) return {};
   Error error = error_from_errno(-result, current_name_);
@@ -77,7 +77,7 @@ Result<void> StepwiseMove::check_target(const NamedEntry& target) const {
 }
 
 Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path, dev_t device,
-                                        dev_t target_device) const {
+                                        const struct stat& target_dir) const {
   if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, path);
   const auto reject = [&](std::string_view reason) {
     return fail(ErrorCode::invalid_operation,
@@ -88,12 +88,13 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (result == -ENOENT || (result == 0 && S_ISLNK(status.st_mode))) return {};
   if (result < 0) return fail_errno(result, path);
   if (!S_ISDIR(status.st_mode)) {
-    if (device == target_device) return {};  // it will be renamed
+    if (device == target_dir.st_dev) return {};  // it will be renamed
     if (!S_ISREG(status.st_mode)) return reject("is not a regular file");
     result = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
     return result < 0 ? fail_errno(result, path) : Result<void>();
   }
   if (status.st_dev != device) return reject("is a mount point");
+  if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject("contains the target");
   if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject("is nested too deeply");
   const OwnedFd dir = open_subdirectory(files_, source.dir_fd, source.name.c_str());
   std::vector<std::string> names;
@@ -103,7 +104,7 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   for (const std::string& name : names) {
     const Result<Path> child = Path::join(path, name);
     if (!child) return std::unexpected(child.error());
-    if (auto allowed = check_source(entry_in(dir.get(), name), *child, device, target_device); !allowed) return allowed;
+    if (auto allowed = check_source(entry_in(dir.get(), name), *child, device, target_dir); !allowed) return allowed;
   }
   return {};
 }

@@ -34,8 +34,8 @@ class StepwiseMove {
 
  private:
   Result<void> check_target(const NamedEntry& target) const;
-  // Checks that all of the directory `source` can be moved to the device `target_device`.
-  Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, dev_t target_device) const;
+  // Checks that all of the directory `source` can be moved from `device` into `target_dir`.
+  Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, const struct stat& target_dir) const;
 
   // These return 0 or a negated errno.
   int list_names(int dir_fd, std::vector<std::string>& names) const;

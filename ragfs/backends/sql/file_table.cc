@@ -264,6 +264,7 @@ Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_
 
 Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64_t now_ns) {
   if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
+  if (auto fits = check_content_size(path, data.size()); !fits) return std::unexpected(std::move(fits.error()));
   SqlEntry entry{.mode = kDefaultFileMode, .size = data.size(), .mtime_ns = now_ns, .version = new_version()};
   if (data.size() > kInlineBytes) {
     entry.parts = new_version();
@@ -281,6 +282,7 @@ Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64
 }
 
 Result<SqlEntry> FileTable::set_content(PathView path, const SqlEntry& old, std::string_view data, int64_t now_ns) {
+  if (auto fits = check_content_size(path, data.size()); !fits) return std::unexpected(std::move(fits.error()));
   SqlEntry entry = old;
   entry.size = data.size();
   entry.mtime_ns = now_ns;
@@ -301,6 +303,12 @@ Result<SqlEntry> FileTable::set_content(PathView path, const SqlEntry& old, std:
                       sql::Blob{data}, path.text()});
   if (!changed) return std::unexpected(std::move(changed.error()));
   return entry;
+}
+
+Result<void> FileTable::check_content_size(PathView path, uint64_t size) const {
+  Result<void> fits = connection_.check_value_size(size > kInlineBytes ? kPartBytes : size);
+  if (!fits) fits.error().message = fmt::format("{}: {}", path.text(), fits.error().message);
+  return fits;
 }
 
 Result<void> FileTable::put_parts(PathView path, int64_t owner, std::string_view data) {

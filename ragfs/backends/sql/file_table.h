@@ -91,6 +91,8 @@ class FileTable {
   // Records a failure, and adds `path` to its message.
   Result<sql::QueryResult> checked(PathView path, Result<sql::QueryResult> result);
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
+  // Errors: too_large. No statement has run then, so the transaction can continue with other files.
+  Result<void> check_content_size(PathView path, uint64_t size) const;
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);
   Result<void> drop_parts(PathView path, int64_t owner);
   // Returns nullopt if the file was replaced during the read.

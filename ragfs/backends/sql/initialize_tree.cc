@@ -15,6 +15,13 @@ Result<void> ensure_row(sql::Connection& connection, std::string_view statement,
   return {};
 }
 
+// Returns "" if the root row or the tree ID is missing.
+Result<std::string> stored_tree_id(sql::Connection& connection) {
+  auto stored = connection.run("SELECT id FROM file_tree, files WHERE one = 1 AND path = '/'", {}, Deadline::never());
+  if (!stored) return std::unexpected(std::move(stored.error()));
+  return stored->rows.empty() ? std::string() : std::move(stored->rows.front().front().text);
+}
+
 }  // namespace
 
 Result<std::string> initialize_tree(sql::Connection& connection) {
@@ -22,20 +29,22 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
       connection.run("SELECT dir, version, parts, mod_nanos, data FROM files WHERE path = ''", {}, Deadline::never());
   if (!probe) {
     const ErrorCode code = probe.error().code;
-    if (code == ErrorCode::timeout || code == ErrorCode::network) return std::unexpected(probe.error());
+    if (code == ErrorCode::timeout || code == ErrorCode::network || code == ErrorCode::permission_denied ||
+        code == ErrorCode::read_only)
+      return std::unexpected(probe.error());
     return fail(ErrorCode::config,
                 fmt::format("the table `files` was not created by sqlfs: {}", probe.error().message));
   }
+  if (auto id = stored_tree_id(connection); !id || !id->empty()) return id;
   auto ready = ensure_row(
       connection, "INSERT INTO files (path, is_dir, mode, size, mod_time, version) VALUES ('/', 1, 493, 0, ?, 1)",
       Clock::system().wall_ns() / kNsPerSec);
   const std::string id = random_uuid();
   if (ready) ready = ensure_row(connection, "INSERT INTO file_tree (one, id) VALUES (1, ?)", std::string_view(id));
   if (!ready) return std::unexpected(std::move(ready.error()));
-  auto stored = connection.run("SELECT id FROM file_tree WHERE one = 1", {}, Deadline::never());
-  if (!stored) return std::unexpected(std::move(stored.error()));
-  if (stored->rows.empty()) return fail(ErrorCode::config, "the table `file_tree` was not created by sqlfs");
-  return std::move(stored->rows.front().front().text);
+  auto stored = stored_tree_id(connection);
+  if (stored && stored->empty()) return fail(ErrorCode::config, "the table `file_tree` was not created by sqlfs");
+  return stored;
 }
 
 }  // namespace ragfs

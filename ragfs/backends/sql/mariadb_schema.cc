@@ -50,8 +50,16 @@ const Dialect kMariadbDialect = {
 
 Result<std::string> prepare_mariadb(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  if (auto created = connection.script(kMariadbTables, deadline); !created)
-    return std::unexpected(std::move(created.error()));
+  // CREATE TABLE IF NOT EXISTS needs the CREATE privilege even if the table exists.
+  const auto existing = connection.run(
+      "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND "
+      "TABLE_NAME IN ('files', 'file_parts', 'file_tree')",
+      {}, deadline);
+  if (!existing) return std::unexpected(existing.error());
+  if (existing->rows.front().front().number < 3) {
+    if (auto created = connection.script(kMariadbTables, deadline); !created)
+      return std::unexpected(std::move(created.error()));
+  }
   const auto triggers = connection.run(
       "SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = DATABASE() AND "
       "EVENT_OBJECT_TABLE = 'files'",

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
+#include "ragfs/base/drop_value.h"
 
 namespace ragfs {
 namespace {
@@ -41,6 +42,23 @@ CREATE TRIGGER files_version BEFORE UPDATE OF mode, size, mod_time, data ON file
   WHEN (NEW.version = OLD.version) EXECUTE FUNCTION files_version();
 )sql";
 
+// Does nothing, and needs no privilege and no lock, if the tables exist.
+Result<void> create_postgres_tables(sql::Connection& connection) {
+  const Deadline deadline = Deadline::never();
+  const auto find_table = [&] {
+    return connection.run("SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'files'", {},
+                          deadline);
+  };
+  auto found = find_table();
+  if (!found || !found->rows.empty()) return drop_value(found);
+  auto transaction = sql::Transaction::begin(connection, kBeginExclusive, deadline);
+  if (!transaction) return std::unexpected(std::move(transaction.error()));
+  found = find_table();  // another process may have been first
+  if (!found || !found->rows.empty()) return drop_value(found);
+  if (auto created = connection.script(kPostgresTables, deadline); !created) return created;
+  return transaction->commit(deadline);
+}
+
 }  // namespace
 
 // PostgreSQL limits an index entry to 2,704 bytes, hence max_path_bytes.
@@ -55,16 +73,7 @@ const Dialect kPostgresDialect = {
 
 Result<std::string> prepare_postgres(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  auto transaction = sql::Transaction::begin(connection, kBeginExclusive, deadline);
-  if (!transaction) return std::unexpected(std::move(transaction.error()));
-  const auto existing = connection.run(
-      "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'files'", {}, deadline);
-  if (!existing) return std::unexpected(existing.error());
-  if (existing->rows.front().front().number == 0) {
-    if (auto created = connection.script(kPostgresTables, deadline); !created)
-      return std::unexpected(std::move(created.error()));
-  }
-  if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
+  if (auto created = create_postgres_tables(connection); !created) return std::unexpected(std::move(created.error()));
   const auto id = initialize_tree(connection);
   if (!id) return id;
   // A copy of the database has the same tree ID but may diverge, so the identity includes the cluster and database.

@@ -30,7 +30,8 @@ Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, De
   auto ready = (*opened)->script(
       fmt::format("PRAGMA journal_mode = WAL; {}", sql::synchronous_pragma(config.durability == Durability::sync)),
       deadline);
-  if (!ready) return std::unexpected(std::move(ready.error()));
+  // A user who may only read the file cannot change its journal mode, and does not need to.
+  if (!ready && ready.error().code != ErrorCode::read_only) return std::unexpected(std::move(ready.error()));
   return std::unique_ptr<sql::Connection>(std::move(*opened));
 }
 
@@ -44,15 +45,8 @@ Result<sql::Pool::Open> connector(const SqlConfig& config) {
   server.lock_timeout_ms = config.busy_timeout_ms;
 #if RAGFS_WITH_POSTGRES
   if (config.database == Database::postgresql) {
-    return [server, durability = config.durability](Deadline deadline) -> Result<std::unique_ptr<sql::Connection>> {
-      auto opened = sql::PostgresConnection::open(server, deadline);
-      if (!opened || durability != Durability::sync) return opened;
-      auto ready = (*opened)->script(
-          "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
-          deadline);
-      if (!ready) return std::unexpected(std::move(ready.error()));
-      return opened;
-    };
+    server.sync_commits = config.durability == Durability::sync;
+    return [server](Deadline deadline) { return sql::PostgresConnection::open(server, deadline); };
   }
 #endif
 #if RAGFS_WITH_MARIADB
@@ -90,7 +84,7 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
   if (postgres && row[0].text == "off") {
     traits.durability = Durability::none;
     traits.durability_limit = "the PostgreSQL server runs with fsync=off";
-  } else if (postgres && row[1].text == "off") {
+  } else if (postgres && row[1].text == "off" && config.durability != Durability::sync) {
     traits.durability = Durability::atomic;
     traits.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
   } else if (!postgres && (row[0].text == "0" || row[0].text == "2")) {

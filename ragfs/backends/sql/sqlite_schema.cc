@@ -81,6 +81,21 @@ Result<void> create_or_migrate_files_table(Connection& connection, const std::st
   return {};
 }
 
+// Returns the tree ID.
+Result<std::string> create_or_migrate_tree(Connection& connection, const std::string& db_path) {
+  const Deadline deadline = Deadline::never();
+  auto transaction = sql::Transaction::begin(connection, kSqliteDialect.begin_exclusive, deadline);
+  if (!transaction) return std::unexpected(std::move(transaction.error()));
+  if (auto created = create_or_migrate_files_table(connection, db_path, deadline); !created)
+    return std::unexpected(std::move(created.error()));
+  if (auto created = connection.script(kAuxiliaryTables, deadline); !created)
+    return std::unexpected(std::move(created.error()));
+  auto id = initialize_tree(connection);
+  if (!id) return id;
+  if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
+  return id;
+}
+
 }  // namespace
 
 const Dialect kSqliteDialect = {
@@ -92,16 +107,12 @@ const Dialect kSqliteDialect = {
 };
 
 Result<std::string> prepare_sqlite(Connection& connection, const std::string& db_path) {
-  const Deadline deadline = Deadline::never();
-  auto transaction = sql::Transaction::begin(connection, kSqliteDialect.begin_exclusive, deadline);
-  if (!transaction) return std::unexpected(std::move(transaction.error()));
-  if (auto created = create_or_migrate_files_table(connection, db_path, deadline); !created)
-    return std::unexpected(std::move(created.error()));
-  if (auto created = connection.script(kAuxiliaryTables, deadline); !created)
-    return std::unexpected(std::move(created.error()));
-  auto id = initialize_tree(connection);
+  auto id = create_or_migrate_tree(connection, db_path);
+  // A read-only file is usable if its schema is complete.
+  if (!id && id.error().code == ErrorCode::read_only) {
+    if (auto existing = initialize_tree(connection)) id = std::move(existing);
+  }
   if (!id) return id;
-  if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
   // A copy of the file has the same tree ID but may diverge, so the identity includes the device and inode.
   struct stat file{};
   if (::stat(db_path.c_str(), &file) != 0) return fmt::format("sqlite:{}", *id);

@@ -43,6 +43,11 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
   return {};
 }
 
+// Proxies such as twemproxy close the connection when they receive a command that they do not support.
+bool was_closed(const Connection& connection, const Error& error) {
+  return error.code == ErrorCode::unavailable && !connection.pipeline.usable();
+}
+
 // A protocol error during setup means that the peer is not a Redis server.
 std::unexpected<Error> setup_error(const Error& error) {
   if (error.code != ErrorCode::invalid_data) return std::unexpected(error);
@@ -54,8 +59,28 @@ Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, c
   auto transport = Transport::connect(endpoint, context.tls, deadline);
   if (!transport) return setup_error(transport.error());
   auto connection = std::make_shared<Connection>(std::move(*transport));
-  if (auto done = log_in(context, *connection, credentials, deadline); !done) return setup_error(done.error());
+  const Result<void> done = log_in(context, *connection, credentials, deadline);
+  if (done) return connection;
+  if (!was_closed(*connection, done.error()) || credentials.password.empty() || !credentials.username.empty()) {
+    return setup_error(done.error());
+  }
+  // The peer may not know AUTH with a user name.
+  transport = Transport::connect(endpoint, context.tls, deadline);
+  if (!transport) return setup_error(transport.error());
+  connection = std::make_shared<Connection>(std::move(*transport));
+  const auto accepted = run_checked(context, *connection, encode_command({"AUTH", credentials.password}), deadline);
+  if (!accepted) return setup_error(accepted.error());
   return connection;
+}
+
+Result<std::shared_ptr<Connection>> connect_to_database(ClientContext& context, const Endpoint& endpoint,
+                                                        Deadline deadline) {
+  auto opened = connect_and_log_in(context, endpoint, context.config.credentials, deadline);
+  if (!opened || context.config.db == 0) return opened;
+  auto done = run_checked(context, **opened, encode_command({"SELECT", std::to_string(context.config.db)}), deadline);
+  if (done) return opened;
+  done.error().message += " (SELECT failed; behind a proxy, set redis.db to 0 and select the database in the proxy)";
+  return setup_error(done.error());
 }
 
 Result<void> identify(ClientContext& context, Connection& connection, Deadline deadline) {
@@ -77,14 +102,19 @@ Result<void> identify(ClientContext& context, Connection& connection, Deadline d
 
 Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, const Endpoint& endpoint,
                                                     Deadline deadline) {
-  auto opened = connect_and_log_in(context, endpoint, context.config.credentials, deadline);
+  constexpr int kIdentifyAttempts = 2;  // one closed connection can have any cause
+  auto opened = connect_to_database(context, endpoint, deadline);
+  for (int attempt = 1; opened; ++attempt) {
+    const Result<void> identified = identify(context, **opened, deadline);
+    if (identified) break;
+    if (!was_closed(**opened, identified.error())) return setup_error(identified.error());
+    opened = connect_to_database(context, endpoint, deadline);
+    if (!opened || attempt < kIdentifyAttempts) continue;
+    (*opened)->identity.is_proxy = true;
+    break;
+  }
   if (!opened) return opened;
   Connection& connection = **opened;
-  if (context.config.db != 0) {
-    const std::string select = encode_command({"SELECT", std::to_string(context.config.db)});
-    if (auto done = run_checked(context, connection, select, deadline); !done) return setup_error(done.error());
-  }
-  if (auto done = identify(context, connection, deadline); !done) return setup_error(done.error());
   const int64_t now_ns = Clock::system().monotonic_ns();
   connection.verified_ns.store(now_ns);
   connection.used_ns.store(now_ns);

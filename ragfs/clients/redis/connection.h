@@ -15,11 +15,12 @@
 
 namespace ragfs::redis {
 
-// State shared by all connections of one client. Only `stats` changes after construction.
+// State shared by all connections of one client. Only `stats` and `behind_proxy` change after construction.
 struct ClientContext {
   RedisConfig config;
   std::shared_ptr<const TlsContext> tls;  // nullptr if no endpoint uses TLS
   RedisStats stats;
+  std::atomic<bool> behind_proxy{false};  // ServerIdentity::is_proxy of the latest connection to a primary
 };
 
 struct Connection {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "ragfs/clients/redis/router.h"
+#include "ragfs/clients/redis/value_limit.h"
 
 namespace ragfs::redis {
 
@@ -25,7 +26,11 @@ struct KeyedCommands {
 
 class Executor {
  public:
-  Executor(ClientContext& context, Router& router) : context_(context), router_(router) {}
+  Executor(ClientContext& context, Router& router)
+      : context_(context), router_(router), value_limit_(context, router) {}
+
+  // Callers check each value with it before they send it.
+  ValueLimit& value_limit() { return value_limit_; }
 
   // Returns the replies. Errors: those of NodePool::run(), or the first error reply.
   Result<std::vector<RespValue>> run(const KeyedCommands& keyed, Deadline deadline);
@@ -60,6 +65,7 @@ class Executor {
 
   ClientContext& context_;
   Router& router_;
+  ValueLimit value_limit_;
 };
 
 }  // namespace ragfs::redis

@@ -158,8 +158,9 @@ void NodePool::open_one() {
     }
     // The cache must see the new incarnation before any reply of a new server. No request can run at this point: the
     // connections to a replaced server are closed, and the new one is not yet in the pool.
-    if (role_ == ServerRole::primary && incarnation_.observe(name_, (*opened)->identity)) {
-      context_.stats.add(Event::identity_changes);
+    if (role_ == ServerRole::primary) {
+      if (incarnation_.observe(name_, (*opened)->identity)) context_.stats.add(Event::identity_changes);
+      context_.behind_proxy.store((*opened)->identity.is_proxy);
     }
   } else {
     context_.stats.add(Event::connect_failures);

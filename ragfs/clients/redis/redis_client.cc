@@ -13,13 +13,6 @@
 #include "ragfs/clients/redis/resp_command.h"
 
 namespace ragfs::redis {
-namespace {
-
-std::unexpected<Error> command_too_large() {
-  return fail(ErrorCode::too_large, fmt::format("redis: a command is limited to {} bytes", kMaxCommandBytes));
-}
-
-}  // namespace
 
 RedisScript::RedisScript(std::string_view text) : text_(text) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
@@ -68,8 +61,16 @@ void RedisClient::replace_session_in_child() {
 
 uint16_t RedisClient::slot_of(std::string_view key) const { return session_->router->clustered() ? key_slot(key) : 0; }
 
+Result<void> RedisClient::check_size(std::string_view key, const Words& words, Deadline deadline) {
+  if (!fits_in_command(words)) {
+    return fail(ErrorCode::too_large, fmt::format("redis: a command is limited to {} bytes", kMaxCommandBytes));
+  }
+  const size_t largest = std::ranges::max(words, {}, &std::string_view::size).size();
+  return session_->executor.value_limit().check(key, slot_of(key), largest, deadline);
+}
+
 Result<RespValue> RedisClient::execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline) {
-  if (!fits_in_command(words)) return command_too_large();
+  if (auto fits = check_size(key, words, deadline); !fits) return std::unexpected(std::move(fits.error()));
   std::string commands;
   append_command(commands, words);
   auto replies = session_->executor.run(
@@ -84,14 +85,23 @@ Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline 
 
 std::vector<Result<RespValue>> RedisClient::call_many(std::span<const Words> commands, Repeat repeat,
                                                       Deadline deadline) {
-  if (!std::ranges::all_of(commands, fits_in_command)) {
-    return std::vector<Result<RespValue>>(commands.size(), command_too_large());
+  std::vector<Result<RespValue>> results(commands.size());
+  std::vector<size_t> sent;
+  for (size_t i = 0; i < commands.size(); ++i) {
+    if (auto fits = check_size(commands[i][1], commands[i], deadline)) {
+      sent.push_back(i);
+    } else {
+      results[i] = std::unexpected(std::move(fits.error()));
+    }
   }
-  return session_->executor.run_many({.count = commands.size(),
-                                      .slot = [&](size_t i) { return slot_of(commands[i][1]); },
-                                      .append = [&](size_t i, std::string& out) { append_command(out, commands[i]); },
-                                      .repeatable = repeat == Repeat::yes},
-                                     deadline);
+  auto replies = session_->executor.run_many(
+      {.count = sent.size(),
+       .slot = [&](size_t i) { return slot_of(commands[sent[i]][1]); },
+       .append = [&](size_t i, std::string& out) { append_command(out, commands[sent[i]]); },
+       .repeatable = repeat == Repeat::yes},
+      deadline);
+  for (size_t i = 0; i < sent.size(); ++i) results[sent[i]] = std::move(replies[i]);
+  return results;
 }
 
 Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const std::string> keys,

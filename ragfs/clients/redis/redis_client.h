@@ -59,6 +59,8 @@ class RedisClient {
  private:
   RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls);
   uint16_t slot_of(std::string_view key) const;
+  // Errors: those of ValueLimit::check().
+  Result<void> check_size(std::string_view key, const Words& words, Deadline deadline);
   Result<RespValue> execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline);
   void replace_session_in_child();
 

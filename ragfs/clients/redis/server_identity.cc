@@ -2,8 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <charconv>
 
+#include "ragfs/clients/redis/reply_error.h"
 #include "ragfs/clients/redis/resp_command.h"
 
 namespace ragfs::redis {
@@ -55,6 +57,10 @@ ServerIdentity parse_identity(std::span<const RespValue> replies) {
   if (!role.empty()) out.role = role;
   out.primary = out.role == "master";
   out.known = !out.run_id.empty() && !out.role.empty();
+  const auto is_denied = [](const RespValue& reply) {
+    return reply.is_error() && classify(reply.text.view()) == ReplyError::no_perm;
+  };
+  out.is_proxy = !out.known && std::ranges::none_of(replies.first(kIdentityReplies), is_denied);
   out.evicted_keys = parse_counter(info_field(text_of(3), "evicted_keys"));
   out.expired_keys = parse_counter(info_field(text_of(3), "expired_keys"));
   return out;

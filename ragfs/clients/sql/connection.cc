@@ -30,7 +30,7 @@ Error Connection::stall_error(std::string_view server, Deadline deadline) {
 }
 
 Result<Transaction> Transaction::begin(Connection& connection, std::string_view begin, Deadline deadline) {
-  if (auto begun = connection.script(begin, deadline); !begun) {
+  if (auto begun = connection.begin(begin, deadline); !begun) {
     // `begin` may contain several statements and may have failed after opening the transaction.
     (void)connection.script("ROLLBACK", Deadline::in_ms(kRollbackTimeoutMs));
     return std::unexpected(std::move(begun.error()));

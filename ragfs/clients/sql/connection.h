@@ -48,6 +48,11 @@ class Connection {
   virtual Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
   // Runs several statements that have no parameters, and discards their results. Errors: as for run().
   virtual Result<void> script(std::string_view statements, Deadline deadline) = 0;
+  // Like script(), for statements that start a transaction. It adds the settings that the transaction depends on,
+  // because a pooler may run each transaction in a different session.
+  virtual Result<void> begin(std::string_view statements, Deadline deadline) { return script(statements, deadline); }
+  // Checks that the server accepts a parameter of this size. Errors: too_large, which names the server's setting.
+  virtual Result<void> check_value_size(uint64_t /*bytes*/) const { return {}; }
 
   // Returns false if the connection is lost or in an unknown state. It must then be closed.
   virtual bool usable() const = 0;

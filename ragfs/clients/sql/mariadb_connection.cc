@@ -27,8 +27,11 @@ ErrorCode mariadb_error_code(unsigned int code) {
     case ER_DISK_FULL: return ErrorCode::full;
     case ER_OPTION_PREVENTS_STATEMENT: return ErrorCode::read_only;
     case ER_ACCESS_DENIED_ERROR:
+    case ER_COLUMNACCESS_DENIED_ERROR:
     case ER_DBACCESS_DENIED_ERROR:
     case ER_TABLEACCESS_DENIED_ERROR: return ErrorCode::permission_denied;
+    case ER_UNKNOWN_STMT_HANDLER: return ErrorCode::network;  // a proxy has replaced the session; reconnect
+    case ER_NET_PACKET_TOO_LARGE: return ErrorCode::too_large;
     case ER_BAD_DB_ERROR: return ErrorCode::config;
     case ER_DATA_TOO_LONG: return ErrorCode::invalid_argument;
     case kStatementTimeout: return ErrorCode::timeout;
@@ -105,10 +108,13 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
   if (!ready) return std::unexpected(std::move(ready.error()));
   const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
-  const std::string session = fmt::format(
+  opened->settings_ = fmt::format(
       "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);
-  ready = opened->script(session, deadline);
+  ready = opened->script(opened->settings_, deadline);
   if (!ready) return std::unexpected(std::move(ready.error()));
+  const auto limit = opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline);
+  if (!limit) return std::unexpected(limit.error());
+  opened->max_packet_bytes_ = static_cast<uint64_t>(limit->rows.front().front().number);
   return std::unique_ptr<Connection>(std::move(opened));
 }
 
@@ -124,11 +130,14 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
     mysql_options(raw, option, &timeout_secs);
   }
   mysql_options(raw, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-  const my_bool enable = 1;
-  if (address.tls == "require" || address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &enable);
-  if (address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &enable);
-  if (!address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
   const bool is_socket = address.host.starts_with('/');
+  const bool requires_tls = address.tls == "require" || address.tls == "verify";
+  // Both options are always set, because their defaults differ between versions of the library.
+  const my_bool use_tls = requires_tls || (address.tls == "prefer" && !is_socket) ? 1 : 0;
+  const my_bool verify = address.tls == "verify" ? 1 : 0;
+  mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &use_tls);
+  mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
+  if (use_tls != 0 && !address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
                          address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,
@@ -136,6 +145,11 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
     if (timed_out_) return fail(ErrorCode::timeout, fmt::format("{}: timed out while connecting", name_));
     const ErrorCode code = mariadb_error_code(mysql_errno(raw));
     return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name_, mysql_error(raw)));
+  }
+  // Despite its name, MYSQL_OPT_SSL_ENFORCE continues without TLS if the server does not offer it.
+  if (requires_tls && mysql_get_ssl_cipher(raw) == nullptr) {
+    return fail(ErrorCode::network,
+                fmt::format("{}: the server does not support TLS, but sql.tls is {}", name_, address.tls));
   }
   const int socket = mysql_get_socket(raw);
   socket_guard_ = close_on_fork(socket);
@@ -146,7 +160,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
 std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const char* message) {
   if (timed_out_) return std::unexpected(*timed_out_);
   const ErrorCode kind = mariadb_error_code(code);
-  if (kind == ErrorCode::network) usable_ = false;
+  if (kind == ErrorCode::network || kind == ErrorCode::too_large) usable_ = false;
   if (kind == ErrorCode::invalid_argument)
     return fail(kind, message);  // omits the server URL, because any HTTP client can see this error
   return fail(kind, fmt::format("{}: {}", name_, message));
@@ -245,6 +259,20 @@ Result<void> MariadbConnection::script(std::string_view statements, Deadline dea
     if (code == -1) return {};  // no more results
   }
   return make_error(mysql_errno(raw), mysql_error(raw));
+}
+
+Result<void> MariadbConnection::begin(std::string_view statements, Deadline deadline) {
+  return script(fmt::format("{}; {}", settings_, statements), deadline);
+}
+
+// The server closes a connection that exceeds the limit, which would look like an outage.
+Result<void> MariadbConnection::check_value_size(uint64_t bytes) const {
+  constexpr uint64_t kOtherParamsBytes = 4096;  // a path and some numbers
+  if (bytes + kOtherParamsBytes <= max_packet_bytes_) return {};
+  return fail_client_safe(
+      ErrorCode::too_large,
+      fmt::format("{} bytes do not fit in the database's max_allowed_packet of {} bytes; raise that setting", bytes,
+                  max_packet_bytes_));
 }
 
 }  // namespace ragfs::sql

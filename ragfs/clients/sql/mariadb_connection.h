@@ -25,6 +25,8 @@ class MariadbConnection final : public Connection {
 
   Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
+  Result<void> begin(std::string_view statements, Deadline deadline) override;
+  Result<void> check_value_size(uint64_t bytes) const override;
   bool usable() const override { return usable_ && !timed_out_; }
 
  private:
@@ -50,6 +52,8 @@ class MariadbConnection final : public Connection {
   ForkGuard socket_guard_;
   const std::string name_;  // server URL for error messages
   const int64_t stall_timeout_ms_;
+  std::string settings_;  // the SET statements of a transaction
+  uint64_t max_packet_bytes_ = 0;
   std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait
   bool usable_ = true;
   std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first

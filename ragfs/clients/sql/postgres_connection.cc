@@ -113,8 +113,6 @@ const char* tls_mode(const std::string& tls) {
 
 Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress& address, Deadline deadline) {
   const std::string port = address.port == 0 ? "" : fmt::format("{}", address.port);
-  const int64_t lock_timeout_ms = std::max<int64_t>(address.lock_timeout_ms, 1);  // 0 would disable the timeout
-  const std::string options = fmt::format("-c lock_timeout={} -c client_encoding=UTF8", lock_timeout_ms);
   const std::array<std::pair<const char*, const char*>, 12> settings = {{
       {"host", address.host.c_str()},
       {"port", port.c_str()},
@@ -123,7 +121,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
       {"dbname", address.database.c_str()},
       {"sslmode", tls_mode(address.tls)},
       {"sslrootcert", address.ca_file.empty() ? nullptr : address.ca_file.c_str()},
-      {"options", options.c_str()},
+      {"client_encoding", "UTF8"},
       {"application_name", "ragfs"},
       // Stop retransmitting after 10 s, so that an abandoned statement cannot reach the server much later.
       {"tcp_user_timeout", "10000"},
@@ -156,14 +154,23 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   if (state == PGRES_POLLING_FAILED) {
     const std::string why = trimmed(PQerrorMessage(connection.get()));
     const bool denied = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
-    const bool absent = why.find("does not exist") != std::string::npos;
+    const bool absent =
+        why.contains("does not exist") || why.contains("no such database");  // the second is PgBouncer's
     const ErrorCode code = denied ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
     return fail(code, fmt::format("{}: {}", name, why));
   }
   PQsetnonblocking(connection.get(), 1);  // otherwise sending a large statement could block without a limit
-  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name,
-                                                            address.stall_timeout_ms + lock_timeout_ms));
+  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), address));
 }
+
+PostgresConnection::PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard,
+                                       const ServerAddress& address)
+    : connection_(std::move(connection)),
+      socket_guard_(std::move(socket_guard)),
+      name_(address.text("postgresql")),
+      lock_timeout_ms_(std::max<int64_t>(address.lock_timeout_ms, 1)),  // 0 would disable the timeout
+      stall_timeout_ms_(address.stall_timeout_ms + lock_timeout_ms_),
+      sync_commits_(address.sync_commits) {}
 
 std::unexpected<Error> PostgresConnection::mark_unusable(ErrorCode code, std::string_view why) {
   usable_ = false;
@@ -207,27 +214,12 @@ Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, De
   return std::unexpected(std::move(why));
 }
 
-Result<std::string> PostgresConnection::prepared(std::string_view statement, Deadline deadline) {
-  std::string key(statement);
-  if (const auto found = prepared_.find(key); found != prepared_.end()) return found->second;
-  if (prepared_.size() >= kMaxPreparedStatements) {
-    if (auto dropped = script("DEALLOCATE ALL", deadline); !dropped) return std::unexpected(dropped.error());
-    prepared_.clear();
-  }
-  std::string name = fmt::format("s{}", prepared_.size());
-  const int sent = PQsendPrepare(connection_.get(), name.c_str(), number_placeholders(statement).c_str(), 0, nullptr);
-  if (auto done = await_result(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
-  prepared_.emplace(std::move(key), name);
-  return name;
-}
-
 Result<QueryResult> PostgresConnection::run(std::string_view statement, std::span<const Param> params,
                                             Deadline deadline) {
-  const auto name = prepared(statement, deadline);
-  if (!name) return std::unexpected(name.error());
   const BoundParams bound(params);
-  const int sent = PQsendQueryPrepared(connection_.get(), name->c_str(), static_cast<int>(params.size()),
-                                       bound.values.data(), bound.lengths.data(), bound.formats.data(), kBinary);
+  const int sent =
+      PQsendQueryParams(connection_.get(), number_placeholders(statement).c_str(), static_cast<int>(params.size()),
+                        nullptr, bound.values.data(), bound.lengths.data(), bound.formats.data(), kBinary);
   const auto result = await_result(sent == 1, deadline);
   if (!result) return std::unexpected(result.error());
   QueryResult out;
@@ -246,6 +238,15 @@ Result<QueryResult> PostgresConnection::run(std::string_view statement, std::spa
 Result<void> PostgresConnection::script(std::string_view statements, Deadline deadline) {
   const int sent = PQsendQuery(connection_.get(), std::string(statements).c_str());
   return drop_value(await_result(sent == 1, deadline));
+}
+
+// The statements of one message share a transaction, so SET LOCAL may precede the BEGIN.
+Result<void> PostgresConnection::begin(std::string_view statements, Deadline deadline) {
+  constexpr std::string_view kSyncCommit =
+      "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
+  return script(fmt::format("SET LOCAL lock_timeout = {}; {}; {}", lock_timeout_ms_, statements,
+                            sync_commits_ ? kSyncCommit : ""),
+                deadline);
 }
 
 }  // namespace ragfs::sql

@@ -20,6 +20,7 @@ constexpr size_t kTrailerBytes = 8;           // the key hash at the end of each
 constexpr size_t kArgumentOverheadBytes = 8;  // "$123\r\n" and "\r\n"
 constexpr uint32_t kMaxAtomicItems = 8;
 constexpr size_t kMaxValueBytes = (512U << 20) - 1024;  // just below the Redis limit for a string
+constexpr size_t kSmallLimitBytes = 8U << 20;           // `ragfs doctor` warns about a lower limit for values
 
 using Trailer = std::array<char, kTrailerBytes>;
 
@@ -48,12 +49,6 @@ ProviderCapabilities capabilities_of(const RedisConfig& config) {
           .may_resurrect = config.read_from_replica,
           .max_value_bytes = kMaxValueBytes,
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
-}
-
-Result<void> validate_put(const CacheKey& key, const ValueParts& value) {
-  if (key.text().empty()) return fail(ErrorCode::invalid_argument, "a cache key must not be empty");
-  if (value.size() <= kMaxValueBytes) return {};
-  return fail(ErrorCode::too_large, fmt::format("a value of {} bytes exceeds the Redis size limit", value.size()));
 }
 
 // Records the latency and outcome of one provider call.
@@ -167,7 +162,18 @@ GetResult RedisProvider::get(const CacheKey& key, Deadline deadline) {
   return timer.end(extract_value(key, replies->front()));
 }
 
-std::string RedisProvider::next_token() { return fmt::format("ragfs-{:x}", tokens_.fetch_add(1) + 1); }
+std::string RedisProvider::next_token() {
+  return is_behind_proxy() ? "" : fmt::format("ragfs-{:x}", tokens_.fetch_add(1) + 1);
+}
+
+Result<void> RedisProvider::validate_put(const CacheKey& key, size_t bytes, Deadline deadline) {
+  if (key.text().empty()) return fail(ErrorCode::invalid_argument, "a cache key must not be empty");
+  if (bytes > kMaxValueBytes) {
+    return fail(ErrorCode::too_large, fmt::format("a value of {} bytes exceeds the Redis size limit", bytes));
+  }
+  if (bytes + kTrailerBytes <= ValueLimit::kAlwaysAcceptedBytes) return {};  // saves building the key
+  return executor_.value_limit().check(redis_key(key), slot_of(key), bytes + kTrailerBytes, deadline);
+}
 
 size_t RedisProvider::write_suffix_replies() const {
   return context_.config.wait_replicas > 0 || context_.config.wait_aof ? 2 : 1;
@@ -183,14 +189,14 @@ std::string RedisProvider::write_suffix(std::string_view token) const {
   } else if (config.wait_replicas > 0) {
     append_command(out, {"WAIT", replicas, timeout_ms});
   }
-  append_command(out, {"PING", token});
+  out += token.empty() ? encode_command({"PING"}) : encode_command({"PING", token});
   return out;
 }
 
 Result<void> RedisProvider::check_write_suffix(std::string_view token, std::span<const RespValue> replies) {
   const RespValue& last = replies.back();
   if (last.is_error()) return std::unexpected(error_of_reply(last.text.view(), "server"));
-  if (last.text.view() != token) {
+  if (last.text.view() != (token.empty() ? "PONG" : token)) {
     return std::unexpected(reply_mismatch("the replies to a write belong to another request"));
   }
   return write_suffix_replies() == 1 ? Result<void>{} : check_wait(replies.front());
@@ -255,7 +261,7 @@ Result<void> RedisProvider::check_del_reply(const RespValue& reply) {
 Result<void> RedisProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                 Deadline deadline) {
   CallTimer timer(context_.stats, Command::put);
-  if (auto fits = validate_put(key, value); !fits) return timer.end(std::move(fits));
+  if (auto fits = validate_put(key, value.size(), deadline); !fits) return timer.end(std::move(fits));
   std::string commands;
   append_set(commands, key, value, options);
   auto replies = write(slot_of(key), std::move(commands), 1, false, deadline);
@@ -333,7 +339,7 @@ std::vector<Result<void>> RedisProvider::put_many(std::span<const PutItem> items
   std::vector<Result<void>> results(items.size());
   std::vector<size_t> sent;
   for (size_t i = 0; i < items.size(); ++i) {
-    results[i] = validate_put(items[i].key, items[i].value);
+    results[i] = validate_put(items[i].key, items[i].value.size(), deadline);
     if (results[i]) sent.push_back(i);
   }
   const auto item = [&](size_t i) -> const PutItem& { return items[sent[i]]; };
@@ -372,8 +378,11 @@ Result<void> RedisProvider::put_atomic(std::span<const PutItem> items, Deadline 
         fail(ErrorCode::too_large, fmt::format("{} items exceed the limit of 8 for put_atomic", items.size())));
   }
   if (items.empty()) return timer.end(Result<void>{});
+  if (is_behind_proxy()) return timer.end<void>(fail(ErrorCode::not_supported, "a redis proxy has no transactions"));
+  size_t total_bytes = 0;  // the server buffers the whole transaction
   for (const PutItem& item : items) {
-    if (auto fits = validate_put(item.key, item.value); !fits) return timer.end(std::move(fits));
+    total_bytes += item.value.size();
+    if (auto fits = validate_put(item.key, total_bytes, deadline); !fits) return timer.end(std::move(fits));
   }
   std::string commands = encode_command({"MULTI"});
   for (const PutItem& item : items) append_set(commands, item.key, item.value, item.options);
@@ -437,6 +446,11 @@ Result<uint64_t> RedisProvider::erase_prefixes(std::span<const std::string> pref
   for (const auto& pool : *pools) {
     for (const std::string& prefix : prefixes) {
       const auto count = purge(*pool, prefix, deadline);
+      if (!count && is_behind_proxy()) {
+        return timer.end<uint64_t>(fail(
+            ErrorCode::not_supported,
+            count.error().message + " (a purge needs SCAN, which most proxies lack; connect to the server directly)"));
+      }
       if (!count) return timer.end<uint64_t>(std::unexpected(count.error()));
       erased += *count;
     }
@@ -457,10 +471,21 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   const std::string commands = encode_command({"INFO", "memory"}) + encode_command({"INFO", "persistence"}) +
                                encode_command({"CONFIG", "GET", "save"});
   for (const auto& pool : *pools) {
+    const std::string server = "redis " + pool->name();
+    if (is_behind_proxy()) {
+      out.push_back(server +
+                    " hides its identity, as proxies do: RAGFS uses one connection, and every reconnect invalidates "
+                    "the cache; see docs/redis.md");
+      continue;
+    }
+    const auto limit = executor_.value_limit().configured_limit(*pool, deadline).value_or(std::nullopt);
+    if (limit && limit->max_bytes < kSmallLimitBytes) {
+      out.push_back(
+          fmt::format("{} has a {}: files over {} bytes are not cached", server, limit->setting, limit->max_bytes));
+    }
     auto replies = pool->run(commands, 3, deadline, /*repeatable=*/true);
     if (!replies) continue;
     const std::string_view memory = (*replies)[0].text.view();
-    const std::string server = "redis " + pool->name();
     if ((*replies)[0].is_error()) {
       out.push_back(server + " denies INFO: every reconnect invalidates the cache; allow +info and +role");
       continue;

@@ -1,7 +1,8 @@
 // RedisProvider: stores cache objects in Redis or Valkey, in standalone, Sentinel or cluster mode.
 //
 // A faulty proxy can drop or reorder replies, so every reply is checked against its request. Each stored value ends
-// with an 8-byte hash of its key, and each write is followed by a PING with a unique token.
+// with an 8-byte hash of its key, and each write is followed by a PING with a unique token. Proxies do not
+// echo the token, so there the reply only has to be PONG.
 //
 // Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value (may_resurrect).
 // Reads and deletes are retried after a lost connection; puts are never retried.
@@ -34,13 +35,14 @@ class RedisProvider final : public CacheProvider {
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline) override;
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
-  // Uses MULTI and EXEC. In a cluster it requires hash_tag.
+  // Uses MULTI and EXEC. In a cluster it requires hash_tag. Behind a proxy it is not supported.
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
   // Runs SCAN and UNLINK on every primary. A concurrent slot migration can make it fail as unavailable; call it again.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override { return incarnation_.text(); }
+  bool is_behind_proxy() const override { return context_.behind_proxy.load(); }
   void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
   void watch_reconnect(std::function<void()> reconnected) override {
     incarnation_.watch_reconnect(std::move(reconnected));
@@ -66,7 +68,10 @@ class RedisProvider final : public CacheProvider {
   size_t write_suffix_replies() const;
   Result<void> check_write_suffix(std::string_view token, std::span<const RespValue> replies);
   Result<void> check_wait(const RespValue& wait_reply) const;
+  // Returns "" behind a proxy.
   std::string next_token();
+  // Checks a value of `bytes` for `key`. Errors: invalid_argument, and those of ValueLimit::check().
+  Result<void> validate_put(const CacheKey& key, size_t bytes, Deadline deadline);
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
   Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
                                        Deadline deadline);

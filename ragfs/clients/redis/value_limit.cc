@@ -1,0 +1,108 @@
+#include "ragfs/clients/redis/value_limit.h"
+
+#include <fmt/format.h>
+
+#include <array>
+#include <charconv>
+
+#include "ragfs/clients/redis/resp_command.h"
+#include "ragfs/clock.h"
+
+namespace ragfs::redis {
+namespace {
+
+constexpr int64_t kConfiguredLimitTtlMs = 1'000;
+constexpr int64_t kProbedLimitTtlMs = 60'000;  // longer, because a rejected probe costs a connection
+
+struct LimitSetting {
+  std::string_view name;
+  std::string_view prefix;  // of the number in the setting's value
+  size_t divisor;
+  size_t margin_bytes;
+};
+constexpr std::array<LimitSetting, 4> kLimitSettings = {{
+    {"proto-max-bulk-len", "", 1, 0},
+    {"client-query-buffer-limit", "", 1, ValueLimit::kMarginBytes},
+    {"client-output-buffer-limit", "normal ", 1, ValueLimit::kMarginBytes},  // the value could not be read back
+    {"maxmemory", "", 2, 0},  // the value and the buffer that receives it would evict all other keys
+}};
+
+// Sends a SET with an invalid option, which the server reads completely and then rejects. Errors: unavailable if the
+// command was not read completely; those of NodePool::run().
+Result<void> probe_value_size(NodePool& pool, std::string_view key, size_t bytes, Deadline deadline) {
+  std::string command = encode_command({"SET", key, "", "SIZEPROBE"});
+  fill_empty_argument(command, {std::string(bytes, ' ')});
+  const auto replies = pool.run(command, 1, deadline, /*repeatable=*/bytes == 0);
+  if (!replies) return std::unexpected(replies.error());
+  const std::string_view reply = replies->front().text.view();
+  // Replies such as OOM, NOPERM and MOVED also prove that the command was read.
+  if (classify(reply) != ReplyError::other || reply.starts_with("ERR syntax error")) return {};
+  return fail(ErrorCode::unavailable, error_of_reply(reply, pool.name()).message);
+}
+
+}  // namespace
+
+Result<std::optional<ValueLimit::Limit>> ValueLimit::configured_limit(NodePool& pool, Deadline deadline) const {
+  if (context_.behind_proxy.load()) return std::nullopt;
+  std::string commands;
+  for (const LimitSetting& setting : kLimitSettings) append_command(commands, {"CONFIG", "GET", setting.name});
+  const auto replies = pool.run(commands, kLimitSettings.size(), deadline, /*repeatable=*/true);
+  if (!replies) return std::unexpected(replies.error());
+  Limit lowest;
+  for (size_t i = 0; i < kLimitSettings.size(); ++i) {
+    const LimitSetting& setting = kLimitSettings[i];
+    if ((*replies)[i].items.size() != 2) return std::nullopt;
+    const std::string_view text = (*replies)[i].items[1].text.view();
+    size_t value = 0;  // means no limit
+    if (text.starts_with(setting.prefix)) {
+      std::from_chars(text.data() + setting.prefix.size(), text.data() + text.size(), value);
+    }
+    const size_t max_bytes = std::max(value / setting.divisor, setting.margin_bytes) - setting.margin_bytes;
+    if (value != 0 && max_bytes < lowest.max_bytes) lowest = {max_bytes, fmt::format("{} of {}", setting.name, value)};
+  }
+  return lowest;
+}
+
+Result<void> ValueLimit::learn(NodePool& pool, std::string_view key, size_t bytes, Knowledge& known,
+                               Deadline deadline) const {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  if (now_ns >= known.expires_ns) {
+    const auto configured = configured_limit(pool, deadline);
+    if (!configured) return std::unexpected(configured.error());
+    if (const std::optional<Limit>& limit = *configured) {
+      known = {limit->max_bytes, *limit, now_ns + kConfiguredLimitTtlMs * kNsPerMs};
+      return {};
+    }
+    known = {.expires_ns = now_ns + kProbedLimitTtlMs * kNsPerMs};
+  }
+  const Result<void> probed = probe_value_size(pool, key, bytes, deadline);
+  if (probed) known.accepted_bytes = bytes;
+  if (probed || probed.error().code != ErrorCode::unavailable) return probed;
+  // The size is the cause only if the same command works without it.
+  if (auto control = probe_value_size(pool, key, 0, deadline); !control) return control;
+  const bool is_bulk_limit = probed.error().message.contains("invalid bulk length");
+  known.limit = {bytes - 1, is_bulk_limit ? "proto-max-bulk-len" : "proto-max-bulk-len or client-query-buffer-limit"};
+  return {};
+}
+
+Result<void> ValueLimit::check_large(std::string_view key, uint16_t slot, size_t bytes, Deadline deadline) {
+  Knowledge known;
+  {
+    const MutexLock lock(mutex_);
+    known = known_;
+  }
+  const bool is_decided = bytes <= known.accepted_bytes || bytes > known.limit.max_bytes;
+  if (!is_decided || Clock::system().monotonic_ns() >= known.expires_ns) {
+    const auto pool = router_.owner(slot, deadline);
+    if (!pool) return std::unexpected(pool.error());
+    if (auto learned = learn(**pool, key, bytes, known, deadline); !learned) return learned;
+    const MutexLock lock(mutex_);
+    known_ = known;
+  }
+  if (bytes <= known.limit.max_bytes) return {};
+  return fail_client_safe(ErrorCode::too_large,
+                          fmt::format("redis: a value of {} bytes is too large for the server's {}; raise that setting",
+                                      bytes, known.limit.setting));
+}
+
+}  // namespace ragfs::redis
