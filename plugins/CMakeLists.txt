@@ -10,8 +10,10 @@ ragfs_engine_plugin(example example/example_engine.cc)
 install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # The Mooncake host that uses the client from the Python wheel.
-configure_file(mooncake/mooncake_host.py ${PROJECT_BINARY_DIR}/mooncake_host.py COPYONLY)
-install(FILES mooncake/mooncake_host.py DESTINATION ${RAGFS_PLUGIN_DIR})
+foreach(script mooncake_host.py mooncake_adapter.py)
+  configure_file(mooncake/${script} ${PROJECT_BINARY_DIR}/${script} COPYONLY)
+  install(FILES mooncake/${script} DESTINATION ${RAGFS_PLUGIN_DIR})
+endforeach()
 
 # The openYuanrong plugin needs the SDK from its wheel (tests/requirements.txt). YUANRONG_HOME may name another
 # directory that contains include/ and lib/.

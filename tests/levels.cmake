@@ -15,7 +15,7 @@ set(integration
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^coherence[.]Full/")
+set(full "^coherence[.]Full/" "^mooncake_fence[.]")
 
 # Must run alone, because it checks a latency bound.
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")

@@ -31,6 +31,9 @@ enum class Op : uint16_t {
   erase = 6,
   put_if_absent_tx = 7,
   warnings = 8,  // reply message: one warning per line
+  // Only for a host that was given a disk (offload_disk.h).
+  unmount_disk = 9,  // succeeds when the engine has stopped using the disk for good
+  probe_space = 10,  // status FULL if the engine has no room for a new value
 };
 inline constexpr uint16_t kReplyBit = 0x8000;
 
@@ -43,7 +46,7 @@ struct FrameHeader {
   int64_t timeout_ms = 0;    // requests: how long the caller waits
   uint32_t count = 0;        // number of items or results
   uint32_t body_size = 0;
-  int32_t status = 0;     // replies to hello and health: a ragfs_engine_v1_status
+  int32_t status = 0;     // replies without results: a ragfs_engine_v1_status
   uint32_t checksum = 0;  // CRC-32 of the header (with this field 0) and the body
 };
 static_assert(sizeof(FrameHeader) == 48);

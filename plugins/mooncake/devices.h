@@ -1,4 +1,4 @@
-// Checks that this machine has the devices that a Mooncake transport needs. mooncake_host.py has the same check.
+// Checks that this machine has the devices that a Mooncake transport needs. mooncake_adapter.py has the same check.
 //
 // Thread safety: may be called from any thread.
 #pragma once

@@ -1,17 +1,14 @@
 #!/usr/bin/env python3
-"""The engine host for Mooncake. It replaces ragfs-engine-host and uses the client from Mooncake's Python wheel.
+"""The engine host for Mooncake. It replaces ragfs-engine-host and serves the store of mooncake_adapter.py.
 
 RAGFS starts it with a socket as descriptor 3 and the shared memory for values (the arena) as descriptor 4. The protocol
 is in docs/formats.md, "Engine frames". One thread at a time reads all queued frames and combines their gets into one
 call. If that thread stays in the store's client for long, another thread takes over reading.
-In Mooncake, the master is the server that indexes the objects, and a segment is memory that one client contributes.
 """
 
 import contextlib
 import ctypes
 import functools
-import heapq
-import importlib.metadata
 import itertools
 import mmap
 import os
@@ -21,11 +18,15 @@ import struct
 import sys
 import threading
 import time
-import uuid
 import zlib
-from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
-from typing import NamedTuple
+from collections.abc import Callable
+
+sys.dont_write_bytecode = True  # the installation directory must not change
+sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
+from mooncake_adapter import (  # noqa: E402
+    INTERNAL, INVALID, MAX_KEYS, MISS, NOT_SUPPORTED, OK, RESULT_FIELDS, TOO_SMALL, UNAVAILABLE,
+    InvalidOptions, Items, Store, Unreachable,
+)
 
 WIRE_VERSION = 1
 MAGIC = 0x31454752
@@ -33,358 +34,24 @@ MAGIC = 0x31454752
 HEADER = struct.Struct("<IHHQQqIIiI")
 ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32  # offset, size, capacity, ttl_ms, flags, key_size
 ONE_ITEM = struct.Struct("<" + ITEM)
-RESULT, RESULT_FIELDS = "iIiI", 4
+RESULT = "iIiI"
 CHECKSUM = struct.Struct("<I")  # the header's last field; zero while the checksum is computed
 HELLO_REPLY = struct.Struct("<8IQ")  # the fields of HelloReply in plugins/host/wire.h
 REPLY_BIT = 0x8000
-HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS = range(1, 9)
+HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE = range(1, 11)
 MAX_PACKET = HEADER.size + (96 << 10)
 
-OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = \
-    range(12)
 GOOD = {OK, MISS, TOO_SMALL}
-PREFERRED = 1
-
-PINNED_VERSION = "0.3.13"
 WORKERS = 8
 MAX_FRAMES = 64
-MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expire
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
-RETRY_S = 0.02  # time for the store to evict
-BUSY_S = 0.005
-INCARNATION_RETRY_S = 1.0  # between attempts to read the incarnation from an unreachable store
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
-MAX_EXPIRING = 100_000
-
-# Mooncake's error codes; status.h gives their names. Codes that are missing from STATUS map to INTERNAL.
-NOT_FOUND, NO_SPACE, NO_TRANSFER, BAD_PARAMETERS = -704, -200, -800, -600
-BUSY = {-703, -706, -708, -714}  # transient: the object is being copied, is leased, or is incomplete
-STATUS = {
-    **dict.fromkeys([NOT_FOUND, -703, -707, -710, -712, -702], MISS),
-    **dict.fromkeys([-1101, -1102], MISS),  # the object is listed, but its SSD copy is unreadable
-    **dict.fromkeys([NO_SPACE, -10, -1203, -1700], FULL),
-    **dict.fromkeys([BAD_PARAMETERS, -400], INVALID),
-    **dict.fromkeys([-901, -1600], TIMEOUT),
-    **dict.fromkeys([-706, -708, -714, -900, -800, -101, -103, -1601, *range(-1011, -999)], UNAVAILABLE),
-    -705: EXISTS,
-    -801: INVALID_DATA,
-    -1012: NOT_SUPPORTED,
-}
-LEASE_EXPIRED = -707
-DISCONNECTED = {-900, -901}  # after these errors, the master may have restarted and lost all objects
 
 
 @functools.cache
 def array_struct(fields: str, count: int) -> struct.Struct:
     """A struct for `count` consecutive records. One unpack call is ten times faster than one call per record."""
     return struct.Struct("<" + fields * count)
-
-
-class Items(NamedTuple):
-    """The items of a request, as parallel sequences."""
-
-    keys: list[str]
-    addresses: Sequence[int]  # of the values or buffers in this process
-    sizes: Sequence[int]
-    capacities: Sequence[int]
-    ttls_ms: Sequence[int]
-    flags: Sequence[int]
-
-
-Result = tuple[int, int, int, int]  # status, size, the store's code, 0
-
-
-def flatten(results: Iterable[Result]) -> list[int]:
-    """Concatenates the fields of all results, in the layout of a reply."""
-    return list(itertools.chain.from_iterable(results))
-
-
-class InvalidOptions(Exception):
-    """A permanent configuration error."""
-
-
-class Unreachable(Exception):
-    """The store cannot be reached. A retry may succeed."""
-
-
-def metadata_problem(server: str, client: str) -> str:
-    """Returns why the client library cannot use `server`, or "". The client itself would exit without a message."""
-    if not server.startswith("redis://") or b"RedisStoragePlugin" in Path(client).read_bytes():
-        return ""
-    return f"metadata_server {server}: this client is built without redis; use P2PHANDSHAKE, http://... or etcd://..."
-
-
-def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> str:
-    """Returns why this machine cannot use `protocol`, or "" if no problem is found. There is no fallback to tcp."""
-    kind = {"rdma": "infiniband", "ub": "ubcore"}.get(protocol)  # ubshmem is shared memory and needs no UB device
-    if kind is None:
-        return ""
-    folder = f"{classes}/{kind}"
-    for name in device.split(","):
-        if not Path(folder, name).exists():
-            return f"protocol {protocol}: there is no device {name} in {folder}"
-    if protocol != "ub":
-        return ""
-    try:
-        library = ctypes.CDLL("liburma.so.0")
-    except OSError as error:
-        return f"protocol ub: {error}"
-    # Builds for machines without the hardware ship a mock library that reports no devices.
-    count = ctypes.c_int(0)
-    try:
-        library.urma_get_device_list.restype = ctypes.c_void_p
-        found = library.urma_get_device_list(ctypes.byref(count))
-    except AttributeError as error:
-        return f"protocol ub: liburma is not complete: {error}"
-    return "" if found and count.value > 0 else "protocol ub: liburma finds no device; it may be a mock"
-
-
-class Store:
-    """Adapts Mooncake's client to the engine interface: put overwrites, and every key gets its own status."""
-
-    INCARNATION_KEY = "ragfs:life"
-
-    def __init__(self, options: dict[str, str], arena: int, arena_bytes: int):
-        take = options.pop
-        protocol, device = take("protocol", "tcp"), take("device", "")
-        self.pin = take("pin", "soft")
-        self.ssd_dir = take("ssd_dir", "")
-        self.may_resurrect = take("may_resurrect", "0") == "1" or self.ssd_dir != ""
-        master = take("master", "127.0.0.1:50051")
-        segment_bytes, buffer_bytes = int(take("segment_bytes", "0")), int(take("buffer_bytes", "0"))
-        replicas, preferred_segment = int(take("replicas", "1")), take("preferred_segment", "")
-        host, metadata = take("local_hostname", "127.0.0.1"), take("metadata_server", "P2PHANDSHAKE")
-        if options:
-            raise InvalidOptions(f"option {next(iter(options))}: unknown option")
-        if problem := device_problem(protocol, device):
-            raise InvalidOptions(problem)
-        if self.ssd_dir:
-            if not Path(self.ssd_dir).is_dir():
-                raise InvalidOptions(f"ssd_dir: {self.ssd_dir} is not a directory")
-            os.environ.setdefault("MOONCAKE_OFFLOAD_FILE_STORAGE_PATH", self.ssd_dir)
-        self.store_module = self.load()
-        if problem := metadata_problem(metadata, self.store_module.__file__):
-            raise InvalidOptions(problem)
-        self.client = self.store_module.MooncakeDistributedStore()
-        setup = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
-        try:
-            code = self.client.setup(host, metadata, segment_bytes, buffer_bytes, protocol, device, master, **setup)
-        except ValueError as error:
-            raise InvalidOptions(f"the store's client rejected its configuration: {error}") from error
-        if code != 0:
-            raise Unreachable(f"the master at {master} cannot be reached (setup: {code})")
-        self.has_segment = segment_bytes > 0
-        self.client.register_buffer(arena, arena_bytes)  # required for RDMA; saves a copy otherwise
-        self.arena = arena
-        if segment_bytes > 0 and not preferred_segment:
-            preferred_segment = self.client.get_hostname()  # prefer the local segment
-        self.default_config = self.config(replicas, preferred_segment, False)
-        self.preferred_config = self.config(replicas, preferred_segment, True)
-        self.scratch = ctypes.create_string_buffer(64)
-        self.lock = threading.Lock()
-        self.incarnation_stale = True
-        self.incarnation_hash = 0
-        self.next_refresh = 0.0
-        self.expiring: list[tuple[float, str]] = []  # heap of (expiry time, key); may hold outdated times
-        self.expires: dict[str, float] = {}  # the current expiry time of each key
-
-    @staticmethod
-    def load():
-        # The client's default timeouts are too long for a cache.
-        for name, value in {"MC_RPC_TIMEOUT_MS": "500", "MC_RPC_CONNECT_TIMEOUT_MS": "500",
-                            "MC_STORE_CLIENT_SETUP_RETRIES": "1", "MC_TCP_PROGRESS_TIMEOUT_SEC": "1",
-                            "MC_TCP_STATUS_TIMEOUT_SEC": "1"}.items():
-            os.environ.setdefault(name, value)
-        if "MC_LOG_LEVEL" not in os.environ:
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # it logs errors that callers receive anyway
-        try:
-            import mooncake.store as module  # noqa: PLC0415: the import reads the environment
-        except ImportError as error:
-            raise InvalidOptions(f"{sys.executable} has no Mooncake client ({error}); pip install "
-                                 f"mooncake-transfer-engine-non-cuda==0.3.13.post1, and set that interpreter in "
-                                 f"mooncake.python or MOONCAKE_PYTHON") from error
-        return module
-
-    @staticmethod
-    def version() -> str:
-        for name in ("mooncake-transfer-engine-non-cuda", "mooncake-transfer-engine"):
-            try:
-                return importlib.metadata.version(name)
-            except importlib.metadata.PackageNotFoundError:
-                pass
-        return "unknown"
-
-    def config(self, replicas: int, segment: str, preferred: bool):
-        config = self.store_module.ReplicateConfig()
-        config.replica_num = replicas
-        config.preferred_segment = segment
-        if preferred and self.pin == "soft":
-            config.soft_pin_action = self.store_module.SoftPinAction.ENABLE
-        config.with_hard_pin = preferred and self.pin == "hard"
-        return config
-
-    def check_connection(self, codes: list[int]) -> list[int]:
-        if not DISCONNECTED.isdisjoint(codes):
-            self.incarnation_stale = True
-        return codes
-
-    def incarnation(self) -> int:
-        """Hashes an ID that is kept in the store and is therefore lost with its objects. Returns 0 if unknown."""
-        if not self.incarnation_stale:
-            return self.incarnation_hash
-        if time.monotonic() < self.next_refresh or not self.lock.acquire(blocking=False):
-            return 0
-        try:
-            at, size = ctypes.addressof(self.scratch), len(self.scratch)
-            got = self.client.get_into(self.INCARNATION_KEY, at, size)
-            if got == NOT_FOUND:
-                text = uuid.uuid4().hex.encode()
-                ctypes.memmove(at, text, len(text))
-                pinned = self.store_module.ReplicateConfig()
-                pinned.with_hard_pin = True
-                # A put does not overwrite, so read the key again in case another client stored an ID first.
-                self.client.put_from(self.INCARNATION_KEY, at, len(text), pinned)
-                got = self.client.get_into(self.INCARNATION_KEY, at, size)
-            if got <= 0:
-                self.next_refresh = time.monotonic() + INCARNATION_RETRY_S
-                return 0
-            text = self.scratch.raw[:got]
-            self.incarnation_hash = zlib.crc32(text) << 32 | zlib.adler32(text) | 1  # never 0
-            self.incarnation_stale = False
-            return self.incarnation_hash
-        finally:
-            self.lock.release()
-
-    def get(self, items: Items) -> list[int]:
-        codes = self.get_codes(items.keys, items.addresses, items.capacities)
-        if min(codes) > 0:
-            results = [OK] * (RESULT_FIELDS * len(codes))
-            results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
-            return results
-        self.check_connection(codes)
-        return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
-                       for code, *one in zip(codes, items.keys, items.addresses, items.capacities))
-
-    def handle_failed_get(self, code: int, key: str, address: int, capacity: int) -> Result:
-        if code == LEASE_EXPIRED:
-            code = self.client.get_into(key, address, capacity)
-        if code == BAD_PARAMETERS:  # usually means that the buffer is too small
-            size = self.client.get_size(key)
-            if size > capacity:
-                return TOO_SMALL, size, code, 0
-            code = size if size < 0 else self.client.get_into(key, address, capacity)
-        return (OK, code, 0, 0) if code > 0 else (STATUS.get(code, INTERNAL), 0, code, 0)
-
-    def get_codes(self, keys: list[str], addresses: Sequence[int], capacities: Sequence[int]) -> list[int]:
-        if len(keys) == 1:
-            return [self.client.get_into(keys[0], addresses[0], capacities[0])]
-        last = dict(zip(keys, range(len(keys))))
-        if len(last) < len(keys):
-            return self.get_repeated(keys, addresses, capacities, last)
-        codes = []
-        for at in range(0, len(keys), MAX_KEYS):
-            part = slice(at, at + MAX_KEYS)
-            codes += self.client.batch_get_into(keys[part], addresses[part], capacities[part])
-        return codes
-
-    def get_repeated(self, keys: list[str], addresses: Sequence[int], capacities: Sequence[int],
-                     last: dict[str, int]) -> list[int]:
-        """Works around duplicate keys: the store fills only the last buffer but reports success for all."""
-        indexes = list(last.values())
-        distinct = self.get_codes(list(last), [addresses[i] for i in indexes], [capacities[i] for i in indexes])
-        codes = dict(zip(last, distinct))
-        out = []
-        for i, key in enumerate(keys):
-            code = codes[key]
-            if code > capacities[i]:
-                code = BAD_PARAMETERS
-            elif code > 0 and i != last[key]:
-                ctypes.memmove(addresses[i], addresses[last[key]], code)
-            out.append(code)
-        return out
-
-    def put(self, items: Items, deadline: float) -> list[int]:
-        codes = [0] * len(items.keys)
-        for preferred in (False, True):
-            pending = [i for i, flags in enumerate(items.flags) if bool(flags & PREFERRED) == preferred]
-            for attempt in range(1, 4):
-                if not pending:
-                    break
-                keys = [items.keys[i] for i in pending]
-                done = self.check_connection(self.client.batch_upsert_from(
-                    keys, [items.addresses[i] for i in pending], [items.sizes[i] for i in pending],
-                    self.preferred_config if preferred else self.default_config))
-                for i, code in zip(pending, done):
-                    codes[i] = code
-                # These codes mean that nothing was stored, so a retry cannot apply the put twice.
-                pending = [i for i in pending if codes[i] in (NO_SPACE, NO_TRANSFER) or codes[i] in BUSY]
-                if time.monotonic() + RETRY_S > deadline:
-                    break
-                if pending:
-                    time.sleep(RETRY_S)
-                if pending and attempt == 2:  # an object that exists only on an SSD cannot always be replaced
-                    self.client.batch_remove([items.keys[i] for i in pending], True)
-        for key, ttl_ms, code in zip(items.keys, items.ttls_ms, codes):
-            self.track_expiry(key, ttl_ms if code == 0 else 0)
-        return flatten((OK if code == 0 else self.put_status(code), 0, code, 0) for code in codes)
-
-    @staticmethod
-    def put_status(code: int) -> int:
-        status = STATUS.get(code, INTERNAL)
-        return UNAVAILABLE if status == MISS else status
-
-    def erase(self, items: Items, deadline: float) -> list[int]:
-        codes = dict.fromkeys(items.keys, 0)
-        pending = items.keys
-        while pending:
-            codes.update(zip(pending, self.check_connection(self.client.batch_remove(pending, True))))
-            pending = [key for key in pending if codes[key] in BUSY]
-            if time.monotonic() + BUSY_S > deadline:
-                break
-            if pending:
-                time.sleep(BUSY_S)
-        return flatten((OK, 0, 0, 0) if codes[key] in (0, NOT_FOUND)
-                       else (self.put_status(codes[key]), 0, codes[key], 0) for key in items.keys)
-
-    def track_expiry(self, key: str, ttl_ms: int) -> None:
-        """Mooncake has no TTL, so erase_expired() removes expired keys. Keys beyond MAX_EXPIRING await eviction."""
-        if ttl_ms <= 0 and not self.expires:
-            return
-        with self.lock:
-            self.expires.pop(key, None)
-            if ttl_ms > 0 and len(self.expiring) < MAX_EXPIRING:
-                self.expires[key] = time.monotonic() + ttl_ms / 1000
-                heapq.heappush(self.expiring, (self.expires[key], key))
-
-    def erase_expired(self, ended: threading.Event) -> None:
-        while not ended.wait(1):
-            expired = []
-            with self.lock:
-                while self.expiring and self.expiring[0][0] <= time.monotonic() and len(expired) < 512:
-                    when, key = heapq.heappop(self.expiring)
-                    if self.expires.get(key) == when:
-                        del self.expires[key]
-                        expired.append(key)
-            if expired:
-                self.check_connection(self.client.batch_remove(expired, True))
-
-    def health(self) -> tuple[int, str]:
-        """Healthy means reachable and writable. After a master restart, segments take time to register again."""
-        code = self.check_connection([self.client.is_exist(self.INCARNATION_KEY)])[0]
-        if code < 0:
-            return self.put_status(code), f"the master returned error {code}"
-        if code == 0:
-            self.incarnation_stale, self.next_refresh = True, 0.0
-        return (OK, "") if self.incarnation() != 0 else (UNAVAILABLE, "the store has no writable segment")
-
-    def warnings(self) -> list[str]:
-        out = []
-        if not self.version().startswith(PINNED_VERSION):
-            out.append(f"Mooncake's client is {self.version()}; only {PINNED_VERSION} has been tested")
-        if self.may_resurrect:
-            out.append("SSD offloading can restore erased objects, so RAGFS keeps each invalidation record until "
-                       "the erased object has expired")
-        return out
 
 
 class Server:
@@ -405,7 +72,7 @@ class Server:
         """Serves until the parent disconnects or SIGTERM arrives. Returns False if a call is still running."""
         threads = [threading.Thread(target=self.work, daemon=True) for _ in range(WORKERS)]
         threads += [threading.Thread(target=self.hand_over, daemon=True),
-                    threading.Thread(target=self.store.erase_expired, args=(self.ended,), daemon=True)]
+                    threading.Thread(target=self.erase_expired, daemon=True)]
         for thread in threads:
             thread.start()
         self.ended.wait()
@@ -416,6 +83,10 @@ class Server:
         for thread in threads:
             thread.join(max(0.0, deadline - time.monotonic()))
         return not any(thread.is_alive() for thread in threads)
+
+    def erase_expired(self) -> None:
+        while not self.ended.wait(1):
+            self.store.expiry.erase_expired()
 
     def hand_over(self) -> None:
         while not self.ended.is_set():
@@ -479,6 +150,10 @@ class Server:
                 self.call_and_reply([frame], self.store.erase, items, deadline)
             elif header[2] == HEALTH:
                 self.reply(header, [], *self.store.health())
+            elif header[2] == UNMOUNT_DISK:
+                self.reply(header, [], *self.store.unmount_disk())
+            elif header[2] == PROBE_SPACE:
+                self.reply(header, [], *self.store.probe_space())
             elif header[2] == WARNINGS:
                 self.reply(header, [], OK, "\n".join(self.store.warnings()))
             elif header[2] != GET:

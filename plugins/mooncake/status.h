@@ -1,4 +1,4 @@
-// Maps Mooncake Store error codes to engine statuses. mooncake_host.py has the same table.
+// Maps Mooncake Store error codes to engine statuses. mooncake_adapter.py has the same table.
 //
 // Thread safety: a pure function.
 #pragma once
@@ -44,7 +44,7 @@ inline int32_t status_of(int64_t code) {
     case -1601: return RAGFS_ENGINE_UNAVAILABLE;      // DFS_SERVICE_UNAVAILABLE
     case -705: return RAGFS_ENGINE_EXISTS;            // OBJECT_ALREADY_EXISTS
     case -801: return RAGFS_ENGINE_INVALID_DATA;      // CHECKSUM_MISMATCH
-    case -1012: return RAGFS_ENGINE_NOT_SUPPORTED;
+    case -1012: return RAGFS_ENGINE_NOT_SUPPORTED;    // NOT_SUPPORTED
     default: return RAGFS_ENGINE_INTERNAL;
   }
 }

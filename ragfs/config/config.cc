@@ -254,6 +254,14 @@ class Validator {
       add_problem(kCachePrefix + (mooncake.may_resurrect ? "mooncake.may_resurrect" : "mooncake.ssd_dir"),
                   "needs default_ttl_seconds, which limits how long invalidation records are kept");
     }
+    if (!mooncake.ssd_dir.empty() && mooncake.client != "wheel") {
+      add_problem(kCachePrefix + "mooncake.ssd_dir",
+                  "needs client: wheel, because the C API of client: library cannot unmount a failed disk");
+    }
+    if (!mooncake.ssd_dir.empty() && mooncake.global_segment_size == 0) {
+      add_problem(kCachePrefix + "mooncake.ssd_dir",
+                  "needs a global_segment_size above 0, because only the objects of that segment are offloaded");
+    }
     if (mooncake.client == "wheel" && mooncake.isolation == "in_process") {
       add_problem(kCachePrefix + "mooncake.isolation", "in_process needs client: library");
     }

@@ -153,6 +153,11 @@ TEST(Config, ValidatesRulesBetweenFields) {
   EXPECT_NE(with_cache("{redis: {endpoints: ['redis://u:p@h:1']}}").find("contains a user or password"),
             std::string::npos);
   EXPECT_NE(with_cache("{redis: {tls_insecure_skip_verify: true}}").find("needs rediss://"), std::string::npos);
+  EXPECT_NE(with_cache("{mooncake: {ssd_dir: /d, client: library}}").find("ssd_dir: needs client: wheel"),
+            std::string::npos);
+  EXPECT_NE(
+      with_cache("{mooncake: {ssd_dir: /d, global_segment_size: 0}}").find("ssd_dir: needs a global_segment_size"),
+      std::string::npos);
   EXPECT_NE(with_cache("{mooncake: {protocol: ub}}").find("device_name: is missing; protocol ub"), std::string::npos);
   EXPECT_NE(with_cache("{max_file_size_bytes: 4MiB, embedded: {dram_bytes: 2MiB}}").find("at most embedded.dram_bytes"),
             std::string::npos);

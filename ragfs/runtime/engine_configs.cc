@@ -103,7 +103,7 @@ std::string mooncake_python(const std::string& configured, const std::string& ho
   return "python3";
 }
 
-Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
+Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, const std::string& state_dir) {
   engine::EngineConfig config;
   config.name = "mooncake";
   if (section.client == "library") {
@@ -127,10 +127,10 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
   add_option(config, "replicas", std::to_string(section.replica_num));
   add_option(config, "preferred_segment", section.preferred_segment);
   add_option(config, "pin", section.pin);
-  add_option(config, "ssd_dir", section.ssd_dir);
-  add_option(config, "may_resurrect", section.may_resurrect ? "1" : "0");
-  config.connect_timeout_ms = 20'000;
   config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
+  add_option(config, "may_resurrect", config.assumed.may_resurrect ? "1" : "0");
+  config.disk = {.directory = section.ssd_dir, .state_dir = state_dir};
+  config.connect_timeout_ms = 20'000;
   return config;
 }
 

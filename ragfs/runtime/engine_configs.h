@@ -18,7 +18,8 @@ struct YuanrongSecrets {
 
 // Errors: config, naming the plugin or host file that is not installed.
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
-Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section);
+// The mount point of `ssd_dir` is recorded in `state_dir`, unless that is empty.
+Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, const std::string& state_dir = {});
 
 // Selects the interpreter for the script `host`, which uses the client from Mooncake's wheel. In order of preference:
 // `configured`, $MOONCAKE_PYTHON, the interpreter in build/venv if `host` is in a build directory, and "python3".

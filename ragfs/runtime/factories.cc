@@ -261,7 +261,7 @@ Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> 
 }
 
 Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  return open_engine(mooncake_engine(cache.mooncake), log);
+  return open_engine(mooncake_engine(cache.mooncake, cache.state_dir), log);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {

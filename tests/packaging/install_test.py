@@ -117,7 +117,7 @@ def test_installed_build_works(tmp_path):
                                "share/man/man1/ragfs.1", *completions.values()}
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
     assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
-                                                             "mooncake_host.py"}
+                                                             "mooncake_host.py", "mooncake_adapter.py"}
     for shell, file in completions.items():
         assert (installed.prefix / file).read_text() == run(installed.program, "completion", shell)
     for binary in installed.binaries():

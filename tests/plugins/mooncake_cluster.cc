@@ -138,12 +138,13 @@ engine::EngineConfig MooncakeCluster::library_config(bool in_process, uint64_t s
   return config;
 }
 
-engine::EngineConfig MooncakeCluster::config_with_ssd() const {
+engine::EngineConfig MooncakeCluster::config_with_ssd(const std::string& directory, int interval_s) const {
   MooncakeSection section = section_for(uint64_t{16} << 20);
-  section.ssd_dir = dir_ / "ssd";
-  std::filesystem::create_directories(section.ssd_dir);
+  section.ssd_dir = directory.empty() ? dir_ / "ssd" : directory;
+  if (directory.empty()) std::filesystem::create_directories(section.ssd_dir);
   section.environment = {"MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES=67108864",
-                         "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=1", "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT=20"};
+                         "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=" + std::to_string(interval_s),
+                         "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT=20"};
   return config_of(section);
 }
 

@@ -34,8 +34,9 @@ class MooncakeCluster {
 
   // A provider with a unique key prefix, whose host contributes a segment of this size (0 = none).
   engine::EngineConfig config(uint64_t segment_bytes = uint64_t{64} << 20) const;
-  // Like config(), with a segment that offloads to an SSD every second. Requires `offload`.
-  engine::EngineConfig config_with_ssd() const;
+  // Like config(), with a 16 MiB segment that offloads to `directory` once per interval. The default directory is
+  // dir()/ssd. Requires `offload`.
+  engine::EngineConfig config_with_ssd(const std::string& directory = {}, int interval_s = 1) const;
   // Like config(), but uses the native plugin with the stand-in library from tests/plugins/mooncake_library.
   engine::EngineConfig library_config(bool in_process, uint64_t segment_bytes = uint64_t{64} << 20) const;
   // A value for mooncake.python: a script that runs the wheel's interpreter in the namespace.

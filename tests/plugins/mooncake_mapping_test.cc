@@ -1,4 +1,4 @@
-// Checks that the plugin and mooncake_host.py handle error codes, devices and versions alike. Needs no store.
+// Checks that the plugin and mooncake_adapter.py handle error codes, devices and versions alike. Needs no store.
 #include <dlfcn.h>
 #include <gtest/gtest.h>
 
@@ -17,12 +17,12 @@
 namespace ragfs::engine_test {
 namespace {
 
-// Prints a Python expression, in which `host` is the module mooncake_host, and returns the output.
+// Prints a Python expression, in which `host` is the module mooncake_adapter, and returns the output.
 std::string eval_in_host(const std::string& expression, const std::vector<std::string>& environment = {}) {
   std::vector<std::string> command = {"env"};
   command.insert(command.end(), environment.begin(), environment.end());
   const std::string program =
-      "import sys, types; sys.path.insert(0, sys.argv[1]); import mooncake_host as host; print(" + expression + ")";
+      "import sys, types; sys.path.insert(0, sys.argv[1]); import mooncake_adapter as host; print(" + expression + ")";
   command.insert(command.end(), {"python3", "-B", "-c", program, source_file("plugins/mooncake")});
   std::string out;
   EXPECT_EQ(redis_test::run_program(command, &out), 0) << out;

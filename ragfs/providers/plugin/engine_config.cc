@@ -22,6 +22,7 @@ Result<void> EngineConfig::validate() const {
   if (in_process ? plugin.empty() : command.empty()) {
     return fail(ErrorCode::config, fmt::format("{}: is missing", in_process ? "plugin" : "command"));
   }
+  if (in_process && !disk.directory.empty()) return fail(ErrorCode::config, "a disk needs isolation: process");
   constexpr std::string_view kAllowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-:";
   if (key_prefix.size() > kMaxPrefixBytes || key_prefix.find_first_not_of(kAllowed) != std::string::npos) {
     return fail(ErrorCode::config, fmt::format("key_prefix: \"{}\" is invalid; expected at most {} of [A-Za-z0-9:_-]",

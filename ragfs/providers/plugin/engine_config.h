@@ -24,6 +24,14 @@ struct Abilities {
   uint64_t max_value_bytes = UINT64_MAX;
 };
 
+// The directory to which the engine offloads objects; see OffloadDisk.
+struct OffloadDiskConfig {
+  std::string directory;  // "" = none
+  std::string state_dir;  // for MountCheck; may be empty
+  // A disk that hangs for this long is fenced. A host that has not unmounted it after this long is restarted.
+  int64_t timeout_ms = 30'000;
+};
+
 struct EngineConfig {
   std::string name = "engine";       // the provider's name
   std::vector<std::string> command;  // starts the host; it gets the socket as descriptor 3 and the arena as 4
@@ -39,6 +47,8 @@ struct EngineConfig {
   int64_t max_pause_ms = 5'000;
   int64_t hang_ms = 40'000;  // a host is killed if a request is pending for this long
   Abilities assumed;         // used until the first connection; the engine must provide at least these
+  OffloadDiskConfig disk;
+  // Must own everything that it uses: a thread that was blocked on the disk may call it after the provider is gone.
   std::function<void(std::string_view)> log;
 
   // Errors: config, with the field, its value and the valid range.

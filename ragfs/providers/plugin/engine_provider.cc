@@ -8,6 +8,7 @@
 
 #include "ragfs/providers/plugin/direct_channel.h"
 #include "ragfs/providers/plugin/host_channel.h"
+#include "ragfs/providers/plugin/offload_disk.h"
 #include "ragfs/ragfs_engine_v1.h"
 
 namespace ragfs::engine {
@@ -73,22 +74,35 @@ struct EngineProvider::Batch {
 
 Result<std::unique_ptr<EngineProvider>> EngineProvider::create(EngineConfig config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  std::unique_ptr<EngineProvider> provider(new EngineProvider(std::move(config)));  // NOLINT: a private constructor
+  std::unique_ptr<OffloadDisk> disk;
+  if (!config.disk.directory.empty()) {
+    disk = std::make_unique<OffloadDisk>(config.disk, config.log);
+    if (auto opened = disk->open(); !opened) return std::unexpected(opened.error());
+  }
+  // NOLINTNEXTLINE: a private constructor
+  std::unique_ptr<EngineProvider> provider(new EngineProvider(std::move(config), std::move(disk)));
   auto started = provider->channel_->wait_for_start(Deadline::in_ms(provider->config_.start_wait_ms));
   if (!started) return std::unexpected(started.error());
   if (auto usable = provider->set_capabilities(); !usable) return std::unexpected(usable.error());
   return provider;
 }
 
-EngineProvider::EngineProvider(EngineConfig config) : config_(std::move(config)), incarnation_(config_.name) {
+EngineProvider::EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk)
+    : config_(std::move(config)), incarnation_(config_.name), disk_(std::move(disk)) {
   if (config_.in_process) {
     channel_ = std::make_unique<DirectChannel>(config_, incarnation_);
-  } else {
+  } else if (disk_ == nullptr) {
     channel_ = std::make_unique<HostChannel>(config_, incarnation_, stats_);
+  } else {
+    auto host = std::make_unique<HostChannel>(config_, incarnation_, stats_, [this] { return disk_->on_host_start(); });
+    disk_->start(*host);
+    channel_ = std::move(host);
   }
 }
 
-EngineProvider::~EngineProvider() = default;
+EngineProvider::~EngineProvider() {
+  if (disk_ != nullptr) (void)close(Deadline::in_ms(0));  // the disk's thread uses the channel
+}
 
 Result<void> EngineProvider::set_capabilities() {
   const Abilities reported = channel_->abilities();
@@ -232,6 +246,7 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
     }
     const ChannelItem& item = batch.items[indexes[i]];
     stats_.add_status(item.status);
+    if (item.engine_code != 0 && disk_ != nullptr) disk_->on_read_error(item.engine_code);
     if (item.status == RAGFS_ENGINE_MISS) continue;
     if (item.status != RAGFS_ENGINE_OK) {
       out[i] = std::unexpected(error_of(item, *fetched));
@@ -319,9 +334,34 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
               fmt::format("{}: the atomic put kept conflicting with concurrent puts", config_.name));
 }
 
+std::vector<ProviderDisk> EngineProvider::disks() const {
+  if (disk_ == nullptr) return {};
+  return {disk_->describe()};
+}
+
+Result<void> EngineProvider::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  if (disk_ == nullptr || directory != config_.disk.directory) {
+    return CacheProvider::drain_disk(directory, grace_ms, deadline);
+  }
+  return disk_->drain(grace_ms, deadline);
+}
+
+Result<void> EngineProvider::attach_disk(std::string_view directory, Deadline deadline) {
+  if (disk_ == nullptr || directory != config_.disk.directory) return CacheProvider::attach_disk(directory, deadline);
+  return disk_->attach(deadline);
+}
+
 Result<void> EngineProvider::health(Deadline deadline) { return channel_->health(deadline); }
 
-std::vector<std::string> EngineProvider::warnings(Deadline deadline) { return channel_->warnings(deadline); }
+std::vector<std::string> EngineProvider::warnings(Deadline deadline) {
+  std::vector<std::string> out = channel_->warnings(deadline);
+  for (const ProviderDisk& disk : disks()) {
+    if (disk.state == ProviderDisk::State::serving) continue;
+    out.push_back(fmt::format("disk directory {} is {} ({}); when the disk is ready, run `ragfs disk attach`",
+                              disk.directory, disk.state_name(), disk.reason));
+  }
+  return out;
+}
 
 std::vector<ProviderMetric> EngineProvider::metrics() const {
   std::vector<ProviderMetric> out;
@@ -331,9 +371,14 @@ std::vector<ProviderMetric> EngineProvider::metrics() const {
   if (!version.empty()) out.push_back({"engine_info", 1, {{"engine", version}}});
   out.push_back({"incarnations_total", static_cast<double>(incarnation_.changes())});
   stats_.append_to(out);
+  if (disk_ != nullptr) disk_->append_metrics(out);
   return out;
 }
 
-Result<void> EngineProvider::close(Deadline deadline) { return channel_->close(deadline); }
+Result<void> EngineProvider::close(Deadline deadline) {
+  Result<void> closed = channel_->close(deadline);  // first, because this ends the calls that the disk waits for
+  if (disk_ != nullptr) disk_->close(deadline);
+  return closed;
+}
 
 }  // namespace ragfs::engine

@@ -22,10 +22,13 @@
 
 namespace ragfs::engine {
 
+class OffloadDisk;
+
 class EngineProvider final : public CacheProvider {
  public:
   // Waits up to start_wait_ms for the engine. If it is down, the provider connects later in the background.
-  // Errors: config (invalid settings or options, a plugin that cannot be loaded, or too small a value size limit).
+  // Errors: config (invalid settings or options, a plugin that cannot be loaded, too small a value size limit, or an
+  // unusable disk directory).
   static Result<std::unique_ptr<EngineProvider>> create(EngineConfig config);
   ~EngineProvider() override;
 
@@ -38,6 +41,9 @@ class EngineProvider final : public CacheProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
+  std::vector<ProviderDisk> disks() const override;
+  Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
+  Result<void> attach_disk(std::string_view directory, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override { return incarnation_.text(); }
   void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
@@ -50,7 +56,7 @@ class EngineProvider final : public CacheProvider {
  private:
   // The distinct keys of one call.
   struct Batch;
-  explicit EngineProvider(EngineConfig config);
+  EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk);
   std::string stored_key(const CacheKey& key) const;
   // Errors: invalid_argument, too_large.
   Result<void> check(const CacheKey& key, const ValueParts* value) const;
@@ -69,6 +75,7 @@ class EngineProvider final : public CacheProvider {
   const EngineConfig config_;
   EngineStats stats_;
   EngineIncarnation incarnation_;
+  const std::unique_ptr<OffloadDisk> disk_;  // nullptr if none is configured; must outlive the channel
   std::unique_ptr<Channel> channel_;
   ProviderCapabilities capabilities_;
   TagKind tag_kind_ = TagKind::all_bytes;

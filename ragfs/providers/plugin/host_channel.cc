@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <deque>
+#include <iterator>
 
 #include "ragfs/base/random.h"
 #include "ragfs/providers/plugin/get_batcher.h"
@@ -13,6 +14,7 @@ namespace ragfs::engine {
 namespace {
 
 constexpr int64_t kPingMs = 1'000;
+constexpr int64_t kExitMs = 5'000;            // for a host to disconnect from its engine before a restart
 constexpr int64_t kReplyPollIntervalMs = 50;  // between checks for close() while waiting for a reply
 
 // Returns how many of `items` fit into one request, limited by key count and by arena space.
@@ -30,8 +32,9 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
 
 }  // namespace
 
-HostChannel::HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats)
-    : config_(std::move(config)), incarnation_(incarnation), stats_(stats) {
+HostChannel::HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats,
+                         StartOptions start_options)
+    : config_(std::move(config)), incarnation_(incarnation), stats_(stats), start_options_(std::move(start_options)) {
   supervisor_ = std::thread([this] { supervise(); });
 }
 
@@ -111,7 +114,21 @@ Result<std::string> HostChannel::call_without_items(Op op, Deadline deadline) {
   incarnation_.observe((*request)->header.incarnation);
   const int32_t status = (*request)->header.status;
   if (status == RAGFS_ENGINE_OK) return (*request)->message;
+  if (status == RAGFS_ENGINE_FULL) return fail(ErrorCode::full, (*request)->message);
   return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable, (*request)->message);
+}
+
+Result<void> HostChannel::restart(Deadline deadline) {
+  const MutexLock lock(mutex_);
+  const uint64_t next_start = starts_begun_ + 1;
+  restart_requested_ = true;
+  changed_.notify_all();
+  while (!closing_ && starts_done_ < next_start && changed_.wait_until(mutex_, deadline)) {
+  }
+  if (closing_) return fail(ErrorCode::unavailable, "the provider is closed");
+  if (starts_done_ < next_start) return fail(ErrorCode::timeout, "the engine host did not restart in time");
+  if (last_failure_) return std::unexpected(*last_failure_);
+  return {};
 }
 
 Result<void> HostChannel::health(Deadline deadline) {
@@ -135,7 +152,7 @@ std::vector<std::string> HostChannel::warnings(Deadline deadline) {
 
 Result<void> HostChannel::wait_for_start(Deadline deadline) {
   const MutexLock lock(mutex_);
-  while (!first_start_done_ && changed_.wait_until(mutex_, deadline)) {
+  while (starts_done_ == 0 && changed_.wait_until(mutex_, deadline)) {
   }
   if (session_ == nullptr && last_failure_ && last_failure_->code == ErrorCode::config) {
     return std::unexpected(*last_failure_);
@@ -182,9 +199,9 @@ void HostChannel::supervise() {
     const Deadline until = Deadline::in_ms(pause_ms / 2 + jitter);
     pause_ms = std::min(pause_ms * 2, config_.max_pause_ms);
     const MutexLock lock(mutex_);
-    first_start_done_ = true;
+    starts_done_ = starts_begun_;
     changed_.notify_all();
-    while (!closing_ && changed_.wait_until(mutex_, until)) {
+    while (!closing_ && !restart_requested_ && changed_.wait_until(mutex_, until)) {
     }
     if (closing_) return;
   }
@@ -194,7 +211,11 @@ bool HostChannel::run_host() {
   {
     const MutexLock lock(mutex_);
     if (closing_) return false;
+    ++starts_begun_;
+    restart_requested_ = false;
   }
+  EngineConfig config = config_;
+  if (start_options_) std::ranges::move(start_options_(), std::back_inserter(config.options));
   stats_.add(Event::host_starts);
   const auto ended = [this] {
     const MutexLock lock(mutex_);
@@ -204,7 +225,7 @@ bool HostChannel::run_host() {
     const MutexLock lock(mutex_);
     return closing_;
   };
-  auto started = HostSession::start(config_, stats_, Deadline::in_ms(config_.connect_timeout_ms), ended, cancelled);
+  auto started = HostSession::start(config, stats_, Deadline::in_ms(config_.connect_timeout_ms), ended, cancelled);
   if (started) {
     if (auto checked = check_abilities(**started); !checked) started = std::unexpected(checked.error());
   }
@@ -234,7 +255,7 @@ bool HostChannel::run_host() {
     abilities_ = abilities_.value_or((*started)->abilities());
     engine_version_ = (*started)->engine_version();
     last_failure_.reset();
-    first_start_done_ = true;
+    starts_done_ = starts_begun_;
     closing = closing_;
     changed_.notify_all();
   }
@@ -249,7 +270,7 @@ bool HostChannel::run_host() {
 Result<void> HostChannel::check_abilities(const HostSession& session) {
   const Abilities now = session.abilities();
   const MutexLock lock(mutex_);
-  if (!first_start_done_) return {};  // no abilities have been reported yet
+  if (starts_done_ == 0) return {};  // no abilities have been reported yet
   const Abilities promised = abilities_.value_or(config_.assumed);
   const bool downgraded = (promised.native_ttl && !now.native_ttl) || promised.atomic_put > now.atomic_put ||
                           (!promised.may_resurrect && now.may_resurrect) ||
@@ -264,7 +285,8 @@ void HostChannel::monitor(HostSession& session) {
   int64_t ping_at_ns = 0;
   std::shared_ptr<HostSession::Request> ping;
   bool closing = false;
-  while (!closing && !session.ended()) {
+  bool restarting = false;
+  while (!closing && !restarting && !session.ended()) {
     const int64_t now_ns = Clock::system().monotonic_ns();
     if (session.oldest_pending_ns() / kNsPerMs > config_.hang_ms) {
       stats_.add(Event::host_kills);
@@ -280,18 +302,21 @@ void HostChannel::monitor(HostSession& session) {
       ping_at_ns = now_ns + kPingMs * kNsPerMs;
     }
     const MutexLock lock(mutex_);
-    if (!closing_ && !session.ended()) changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPingMs));
+    if (!closing_ && !restart_requested_ && !session.ended()) {
+      changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPingMs));
+    }
     closing = closing_;
+    restarting = restart_requested_;
   }
   if (closing) return;
-  // Kill the host, so that it cannot send a pending put to the engine later.
-  (void)session.end(Deadline::in_ms(0));
-  stats_.add(Event::host_exits);
   {
     const MutexLock lock(mutex_);
     session_.reset();
     last_failure_ = Error{ErrorCode::unavailable, "the engine host exited"};
   }
+  // Kill the host if necessary, so that it cannot send a pending put to the engine later.
+  (void)session.end(Deadline::in_ms(restarting ? kExitMs : 0));
+  stats_.add(Event::host_exits);
   log(fmt::format("{}: the engine host exited; restarting it", config_.name));
   incarnation_.host_exited();
 }

@@ -17,8 +17,11 @@ namespace ragfs::engine {
 
 class HostChannel final : public Channel {
  public:
+  // Returns options in addition to EngineConfig::options. Called before each host starts, when no host is running.
+  using StartOptions = std::function<std::vector<std::string>()>;
+
   // `config` must be valid. `incarnation` and `stats` must outlive the channel.
-  HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats);
+  HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats, StartOptions start_options = {});
   ~HostChannel() override;
 
   Result<std::string> call(Op op, std::span<ChannelItem> items, Deadline deadline) override;
@@ -30,10 +33,14 @@ class HostChannel final : public Channel {
   void append_metrics(std::vector<ProviderMetric>& out) const override;
   Result<void> close(Deadline deadline) override;
 
+  // Returns the message of the reply. Errors: unavailable, timeout, full.
+  Result<std::string> call_without_items(Op op, Deadline deadline);
+  // Lets the host exit, and waits until a new one has connected. Errors: those of its start; timeout (the restart
+  // continues).
+  Result<void> restart(Deadline deadline);
+
  private:
   Result<std::shared_ptr<HostSession>> session() const;
-  // Returns the message of the reply.
-  Result<std::string> call_without_items(Op op, Deadline deadline);
   void supervise();
   // Starts one host and monitors it until it exits or the channel closes. Returns false if it did not start.
   bool run_host();
@@ -45,6 +52,7 @@ class HostChannel final : public Channel {
   const EngineConfig config_;
   EngineIncarnation& incarnation_;
   EngineStats& stats_;
+  const StartOptions start_options_;
 
   mutable Mutex mutex_;
   CondVar changed_;
@@ -52,7 +60,9 @@ class HostChannel final : public Channel {
   std::optional<Abilities> abilities_ RAGFS_GUARDED_BY(mutex_);
   std::string engine_version_ RAGFS_GUARDED_BY(mutex_);
   std::optional<Error> last_failure_ RAGFS_GUARDED_BY(mutex_);
-  bool first_start_done_ RAGFS_GUARDED_BY(mutex_) = false;  // whether it succeeded or failed
+  uint64_t starts_begun_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t starts_done_ RAGFS_GUARDED_BY(mutex_) = 0;  // whether they succeeded or failed
+  bool restart_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   std::thread supervisor_;
 };

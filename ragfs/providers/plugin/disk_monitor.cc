@@ -1,0 +1,208 @@
+#include "ragfs/providers/plugin/disk_monitor.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+
+#include <cerrno>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "ragfs/store/disk/disk_config.h"
+#include "ragfs/store/disk/disk_io.h"
+#include "ragfs/store/disk/disk_prober.h"
+
+namespace ragfs::engine {
+namespace {
+
+constexpr int64_t kStatIntervalMs = 100;
+constexpr int64_t kDiskProbeIntervalMs = 500;
+constexpr int64_t kEarlyProbeIntervalMs = 200;  // after check_soon()
+constexpr int64_t kMinCheckIntervalMs = 5;
+
+}  // namespace
+
+// The open directory. Only the monitor's thread uses it.
+class DiskMonitor::Directory {
+ public:
+  explicit Directory(DiskMonitor& monitor)
+      : path_(monitor.config_.directory),
+        fence_(files_, {.directory = path_,
+                        .log = monitor.config_.log,
+                        .on_fence = [this, &monitor] { monitor.fail_with(fence_.reason()); }}),
+        io_(files_, fence_, hang_watch_, Clock::system()) {}
+
+  Result<void> open(bool attach) {
+    int result = io_.open_directory(path_);
+    if (result == 0) result = io_.open(".", O_RDONLY | O_DIRECTORY, lock_fd_);
+    if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
+    if (result == 0) result = probe();
+    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the engine evicts
+    if (result == 0 && attach) result = delete_old_files();
+    if (result == 0) return {};
+    if (result == -ENOENT || result == -ENOTDIR) {
+      return fail(ErrorCode::config, fmt::format("ssd_dir: {} is not a directory; create it", path_));
+    }
+    if (result == -EACCES || result == -EPERM) {
+      return fail(ErrorCode::config, fmt::format("ssd_dir: {} is not writable; change its permissions", path_));
+    }
+    return fail(ErrorCode::unavailable, fmt::format("{} failed a write and read-back test with {}; repair or replace "
+                                                    "the disk",
+                                                    path_, errno_name(-result)));
+  }
+
+  void check(bool requested) {
+    // The engine opens its files by path, so it would follow a change of the directory to another file system.
+    struct stat now = {};
+    const int error = -files_.fstatat(AT_FDCWD, path_.c_str(), &now, 0);
+    const bool replaced = error == 0 && (now.st_dev != identity_.st_dev || now.st_ino != identity_.st_ino);
+    if (replaced || error == ENOENT) fence_.fence("the directory was removed or unmounted", DiskOp::stat, ENOENT);
+    if (error != 0) fence_.report(DiskOp::stat, error, path_);
+    if (fence_.fenced() || !(requested ? next_early_probe_ : next_probe_).expired()) return;
+    // DiskIo reports each error to the fence. These two cases are the ones that its fstat() may not show.
+    const int result = probe();
+    if (result == -EBADMSG) {
+      fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
+    } else if (errno_class(-result) == ErrnoClass::check) {
+      fence_.fence("probe: cannot write a file", DiskOp::write, -result);
+    }
+  }
+
+  bool has_drain_file() { return io_.exists(DiskTierConfig::kDrainName); }
+  bool create_drain_file() {
+    OwnedFd file;
+    return io_.open(DiskTierConfig::kDrainName, O_WRONLY | O_CREAT, file) == 0 && io_.fsync_directory() == 0;
+  }
+  FenceStats stats() const { return fence_.stats(); }
+
+ private:
+  // Returns 0 or a negated errno.
+  int probe() {
+    // Another process with the same configuration, such as `ragfs doctor`, would overwrite the probe's file.
+    if (::flock(lock_fd_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return 0;
+    const int result = probe_disk(io_, /*direct_io=*/true);
+    ::flock(lock_fd_.get(), LOCK_UN);
+    next_probe_ = Deadline::in_ms(kDiskProbeIntervalMs);
+    next_early_probe_ = Deadline::in_ms(kEarlyProbeIntervalMs);
+    return result;
+  }
+
+  // Returns 0 or a negated errno.
+  int delete_old_files() {
+    std::vector<std::string> names;
+    if (const int listed = io_.list(names); listed < 0) return listed;
+    for (const std::string& name : names) {
+      const size_t dot = name.find_first_not_of("0123456789");  // a bucket is ID.bucket and ID.meta
+      const std::string suffix = dot == 0 || dot == std::string::npos ? "" : name.substr(dot);
+      if (suffix != ".bucket" && suffix != ".meta" && name != DiskTierConfig::kDrainName) continue;
+      if (const int deleted = io_.unlink(name); deleted < 0 && deleted != -ENOENT) return deleted;
+    }
+    return 0;
+  }
+
+  const std::string path_;
+  PosixFiles& files_ = PosixFiles::system();
+  HangWatch hang_watch_;  // required by DiskIo; the monitor times whole checks instead
+  DiskFence fence_;
+  DiskIo io_;
+  OwnedFd lock_fd_;
+  struct stat identity_ = {};
+  Deadline next_probe_ = Deadline::in_ms(0);
+  Deadline next_early_probe_ = Deadline::in_ms(0);
+};
+
+std::shared_ptr<DiskMonitor> DiskMonitor::start(Config config, std::function<void()> changed) {
+  auto monitor = std::make_shared<DiskMonitor>(std::move(config));
+  monitor->changed_callback_.set(std::move(changed));
+  std::thread([monitor] {
+    monitor->run();
+    monitor->closed_.set();
+    monitor->changed_callback_.invoke();
+  }).detach();
+  return monitor;
+}
+
+void DiskMonitor::run() {
+  if (auto mounted = config_.mount_check->check(config_.directory); !mounted) {
+    finish_opening(std::move(mounted));
+    return;
+  }
+  Directory directory(*this);
+  const Result<void> opened = directory.open(config_.attach);
+  found_drain_file_ = opened && directory.has_drain_file();
+  finish_opening(opened);
+  if (!opened) return;
+  while (const std::optional<bool> requested = wait_for_next_check(directory.stats())) {
+    directory.check(*requested);
+    if (directory.has_drain_file()) found_drain_file_ = true;
+  }
+  if (create_drain_file_ && !directory.create_drain_file()) {
+    store_log(config_.log,
+              fmt::format("action=disk_drain_not_saved dir={} - a restart will try the disk again", config_.directory));
+  }
+  const FenceStats last = directory.stats();
+  const MutexLock lock(mutex_);
+  stats_ = last;
+}
+
+void DiskMonitor::finish_opening(Result<void> result) {
+  const MutexLock lock(mutex_);
+  opened_ = std::move(result);
+  changed_.notify_all();
+}
+
+Result<void> DiskMonitor::wait_until_open(Deadline deadline) {
+  const MutexLock lock(mutex_);
+  while (!opened_ && changed_.wait_until(mutex_, deadline)) {
+  }
+  if (opened_) return *opened_;
+  return fail(ErrorCode::timeout, fmt::format("{} does not respond; repair or replace the disk", config_.directory));
+}
+
+std::optional<bool> DiskMonitor::wait_for_next_check(const FenceStats& stats) {
+  const Deadline earliest = Deadline::in_ms(kMinCheckIntervalMs);
+  const Deadline latest = Deadline::in_ms(kStatIntervalMs);
+  const MutexLock lock(mutex_);
+  stats_ = stats;
+  hung_at_ = Deadline::never();
+  while (!stopping_ && changed_.wait_until(mutex_, check_requested_ ? earliest : latest)) {
+  }
+  if (stopping_) return std::nullopt;
+  hung_at_ = Deadline::in_ms(config_.hang_timeout_ms);
+  return std::exchange(check_requested_, false);
+}
+
+void DiskMonitor::check_soon() {
+  const MutexLock lock(mutex_);
+  if (!std::exchange(check_requested_, true)) changed_.notify_all();
+}
+
+void DiskMonitor::fail_with(FenceReason reason) {
+  {
+    const MutexLock lock(mutex_);
+    failure_ = std::move(reason);
+  }
+  stop();
+  changed_callback_.invoke();
+}
+
+std::optional<FenceReason> DiskMonitor::failure() const {
+  const MutexLock lock(mutex_);
+  if (!failure_ && hung_at_.expired()) return FenceReason{"the disk does not respond", DiskOp::write, ETIMEDOUT};
+  return failure_;
+}
+
+FenceStats DiskMonitor::stats() const {
+  const MutexLock lock(mutex_);
+  return stats_;
+}
+
+void DiskMonitor::stop() {
+  const MutexLock lock(mutex_);
+  stopping_ = true;
+  changed_.notify_all();
+}
+
+}  // namespace ragfs::engine

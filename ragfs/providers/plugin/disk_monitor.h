@@ -1,0 +1,82 @@
+// DiskMonitor: detects the failure of a directory that another process reads and writes.
+//
+// The engine does not report the errno of a failed call, and this process does not see the failed reads of other
+// machines. So the monitor makes its own calls: a frequent stat(), and a less frequent probe_disk(). DiskFence
+// classifies their errors. A monitor covers one period of service and closes its descriptors after a failure.
+//
+// All disk I/O runs on a detached thread that shares ownership of the monitor, because a hung disk can block it
+// indefinitely.
+// Thread safety: all methods may be called from any thread. None of them accesses the disk.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "ragfs/base/callback_slot.h"
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/error.h"
+#include "ragfs/store/disk/disk_fence.h"
+#include "ragfs/store/disk/mount_check.h"
+
+namespace ragfs::engine {
+
+class DiskMonitor {
+ public:
+  struct Config {
+    std::string directory;
+    std::shared_ptr<MountCheck> mount_check;
+    bool attach = false;  // after the first probe, delete Mooncake's bucket files and the file DRAIN
+    int64_t hang_timeout_ms = 0;
+    StoreLog log;
+  };
+
+  // `changed` is called after a failure and after the descriptors are closed, but not after unwatch() has returned.
+  static std::shared_ptr<DiskMonitor> start(Config config, std::function<void()> changed);
+  explicit DiskMonitor(Config config) : config_(std::move(config)) {}  // for start()
+
+  // Waits for the mount check and the first probe. Errors: config (the directory is missing or not writable);
+  // unavailable (the disk is not mounted or has failed); timeout.
+  Result<void> wait_until_open(Deadline deadline);
+  // Runs the next check early. Probes stay rate limited.
+  void check_soon();
+  // Why the disk must be fenced, or nullopt.
+  std::optional<FenceReason> failure() const;
+  FenceStats stats() const;
+  // The file DRAIN keeps the directory out of service across restarts, as in the embedded provider.
+  bool found_drain_file() const { return found_drain_file_.load(); }
+  void create_drain_file_on_exit() { create_drain_file_.store(true); }
+  // Makes the thread close its descriptors and exit. Does not wait.
+  void stop();
+  bool wait_until_closed(Deadline deadline) { return closed_.wait_until(deadline); }
+  bool closed() const { return closed_.is_set(); }
+  void unwatch() { changed_callback_.set({}); }
+
+ private:
+  class Directory;
+  void run();
+  void finish_opening(Result<void> result);
+  // Waits until the next check is due, and returns whether check_soon() was called. Returns nullopt after stop().
+  std::optional<bool> wait_for_next_check(const FenceStats& stats);
+  void fail_with(FenceReason reason);
+
+  const Config config_;
+  CallbackSlot changed_callback_;
+  OneShotEvent closed_;
+  std::atomic<bool> found_drain_file_{false};
+  std::atomic<bool> create_drain_file_{false};
+  mutable Mutex mutex_;
+  CondVar changed_;
+  std::optional<Result<void>> opened_ RAGFS_GUARDED_BY(mutex_);
+  std::optional<FenceReason> failure_ RAGFS_GUARDED_BY(mutex_);
+  FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
+  Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);  // never, unless a check is running
+  bool check_requested_ RAGFS_GUARDED_BY(mutex_) = false;
+  bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace ragfs::engine

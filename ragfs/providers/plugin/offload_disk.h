@@ -1,0 +1,103 @@
+// OffloadDisk: takes the directory to which Mooncake offloads objects out of service, and back into it.
+//
+//   serving --DiskMonitor fails--> fenced --------------.
+//      '-----drain()--> draining --> drained -----------+--attach()--> serving
+//   absent (it failed at startup) ----------------------'
+//
+// The state is kept here and not in the host, so it survives the host's restarts. A host is given the directory only
+// in the state `serving`. In any other state, a thread asks the running host to unmount the disk until the master
+// confirms it. Mooncake's client cannot undo an unmount, so attach() restarts the host.
+//
+// After an unmount, the master cannot evict the objects that were queued for the disk. The host evicts those that it
+// put itself. If those of other clients leave no space, the host is restarted, which drops its memory segment.
+// Thread safety: open() and start() are called once, in that order. The other methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/provider.h"
+#include "ragfs/providers/plugin/disk_monitor.h"
+#include "ragfs/providers/plugin/engine_config.h"
+
+namespace ragfs::engine {
+
+class HostChannel;
+
+class OffloadDisk {
+ public:
+  OffloadDisk(OffloadDiskConfig config, StoreLog log);
+  ~OffloadDisk();
+  OffloadDisk(const OffloadDisk&) = delete;
+  OffloadDisk& operator=(const OffloadDisk&) = delete;
+
+  // Tests the disk. If it is not mounted, has failed or hangs, it is absent.
+  // Errors: config if the directory is missing or not writable.
+  Result<void> open();
+  // Starts the thread. `host` must stay valid until close().
+  void start(HostChannel& host);
+  // Stops the thread, and waits until the deadline for the descriptors to be closed. Close the host first. Idempotent.
+  void close(Deadline deadline);
+
+  // For HostChannel::StartOptions.
+  std::vector<std::string> on_host_start();
+  // Takes Mooncake's error code of a get. A file error may come from this disk or from that of another machine.
+  void on_read_error(int32_t engine_code);
+
+  // CacheProvider documents these three.
+  ProviderDisk describe() const;
+  Result<void> drain(int64_t grace_ms, Deadline deadline);
+  Result<void> attach(Deadline deadline);
+  void append_metrics(std::vector<ProviderMetric>& out) const;
+
+ private:
+  using State = ProviderDisk::State;
+  enum class Task : uint8_t { unmount, probe_space, exit };
+
+  // Starts a monitor and waits for its first probe. Errors: those of DiskMonitor::wait_until_open().
+  Result<std::shared_ptr<DiskMonitor>> open_monitor(bool attach, Deadline deadline);
+  Result<void> begin_attach();
+  // Updates the state until there is a call to make to the host.
+  Task wait_for_task();
+  void update_state() RAGFS_REQUIRES(mutex_);
+  // Sets the state, and schedules the unmount for `at` at the latest.
+  void take_out_of_service(State state, std::string reason, Deadline at) RAGFS_REQUIRES(mutex_);
+  // Whether neither the host nor this process uses the disk.
+  bool released() const RAGFS_REQUIRES(mutex_);
+  void unmount();
+  void probe_space();
+  void restart_host(std::string_view why);
+
+  const OffloadDiskConfig config_;
+  const StoreLog log_;
+  const std::shared_ptr<MountCheck> mount_check_;
+  HostChannel* host_ = nullptr;
+  std::atomic<uint64_t> read_errors_{0};
+  std::atomic<uint64_t> unmount_failures_{0};
+
+  mutable Mutex mutex_;
+  CondVar changed_;
+  State state_ RAGFS_GUARDED_BY(mutex_) = State::absent;
+  std::string reason_ RAGFS_GUARDED_BY(mutex_);
+  std::optional<FenceReason> fence_reason_ RAGFS_GUARDED_BY(mutex_);
+  std::shared_ptr<DiskMonitor> monitor_ RAGFS_GUARDED_BY(mutex_);  // nullptr if the disk was never opened
+  bool mounted_ RAGFS_GUARDED_BY(mutex_) = false;                  // the latest host may still use the disk
+  bool unmounting_ RAGFS_GUARDED_BY(mutex_) = false;               // the thread is in unmount()
+  bool attaching_ RAGFS_GUARDED_BY(mutex_) = false;
+  bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
+  Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // never while serving
+  Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // never until an unmount has failed
+  Deadline next_call_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
+  Deadline queued_until_ RAGFS_GUARDED_BY(mutex_) =
+      Deadline::in_ms(0);                         // the master may hold queued objects until then
+  int full_probes_ RAGFS_GUARDED_BY(mutex_) = 0;  // consecutive
+  std::thread thread_ RAGFS_GUARDED_BY(mutex_);
+};
+
+}  // namespace ragfs::engine
