@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "openviking/privacy/privacy_references.h"
+
 namespace ragfs::openviking {
 namespace {
 
@@ -48,13 +50,17 @@ ClientResult<std::unique_ptr<PrivacyMatcher>> PrivacyMatcher::compile(
 
 std::optional<PrivacyHits> PrivacyMatcher::find(std::string_view text, uint64_t max_hits) const {
   PrivacyHits found;
-  size_t offset = 0;  // bytes
+  const References existing(text);
+  size_t offset = 0;  // bytes of `text` that are in `found`
+  size_t search_from = 0;
   size_t code_points_before = 0;
   re2::StringPiece hit;
   while (pattern_ != nullptr &&
-         pattern_->Match({text.data(), text.size()}, offset, text.size(), re2::RE2::UNANCHORED, &hit, 1)) {
-    if (found.hits.size() >= max_hits) return std::nullopt;
+         pattern_->Match({text.data(), text.size()}, search_from, text.size(), re2::RE2::UNANCHORED, &hit, 1)) {
     const auto at = static_cast<size_t>(hit.data() - text.data());
+    search_from = at + hit.size();
+    if (existing.overlap(at, search_from)) continue;
+    if (found.hits.size() >= max_hits) return std::nullopt;
     const std::string_view between = text.substr(offset, at - offset);
     const std::vector<std::string>& names = references_.at(std::string(hit.data(), hit.size()));
     if (names.size() > 1) found.ambiguous.push_back(names);
@@ -64,7 +70,7 @@ std::optional<PrivacyHits> PrivacyMatcher::find(std::string_view text, uint64_t 
     entry.reference = names.size() > 1 ? placeholder_ : names.front();
     found.text.append(between).append(entry.reference);
     code_points_before = entry.end;
-    offset = at + hit.size();
+    offset = search_from;
     found.hits.push_back(std::move(entry));
   }
   found.text.append(text.substr(offset));

@@ -1,7 +1,7 @@
 // PrivacyMatcher: finds known secrets in a text and replaces each with its reference.
 //
 // A reference is the text that OpenViking stores in place of a secret, such as {{ov_privacy:...}}. The caller supplies
-// the references; they are not parsed here.
+// the references. A secret that overlaps a reference in the text is left alone, so sanitizing twice changes nothing.
 // Of overlapping secrets, the leftmost and then the longest wins. Matching takes linear time in the length of the text.
 // privacy_extractor.h detects secrets that are not known.
 // Thread-safety: immutable.

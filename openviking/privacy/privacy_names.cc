@@ -47,15 +47,24 @@ constexpr std::array<std::u32string_view, 20> kSensitiveSuffixes = {
     U"_secret_key",     U"_security_token", U"_session_token", U"_signing_key",
     U"_signing_secret", U"_webhook_secret", U"_access_key_id", U"_access_key_secret"};
 
+bool is_known(std::u32string_view name) { return std::ranges::find(kSensitiveNames, name) != kSensitiveNames.end(); }
+
+}  // namespace
+
+std::u32string lower(std::u32string_view text) {
+  std::u32string out;
+  for (const char32_t c : text) {
+    out += static_cast<char32_t>(Py_UNICODE_TOLOWER(c));
+    if (c == U'\u0130') out += U'\u0307';  // the only letter whose lower case has two characters
+  }
+  return out;
+}
+
 std::u32string without_separators(std::u32string_view name) {
   std::u32string out = lower(name);
   std::erase_if(out, [](char32_t c) { return c == ' ' || c == '-' || c == '_'; });
   return out;
 }
-
-bool is_known(std::u32string_view name) { return std::ranges::find(kSensitiveNames, name) != kSensitiveNames.end(); }
-
-}  // namespace
 
 bool is_sensitive_name(std::u32string_view name) {
   const std::u32string plain = without_separators(name);
@@ -75,10 +84,10 @@ std::u32string to_snake_case(std::u32string_view name) {
   for (const char32_t c : name) {
     const bool begins_word = c >= 'A' && c <= 'Z' && ((previous >= 'a' && previous <= 'z') || is_digit(previous));
     if (begins_word) out += U'_';
-    out += c == ' ' || c == '-' ? U'_' : static_cast<char32_t>(Py_UNICODE_TOLOWER(c));
+    out += c == ' ' || c == '-' ? U'_' : c;
     previous = c;
   }
-  return out;
+  return lower(out);
 }
 
 bool is_authorization(std::u32string_view name) {

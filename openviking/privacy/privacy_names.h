@@ -1,4 +1,4 @@
-// Character classes and name helpers for the rules in privacy_extractor.cc.
+// Character classes and name helpers for the rules of the privacy extractor.
 // Thread-safety: pure functions.
 #pragma once
 
@@ -16,12 +16,21 @@ inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }
 inline bool is_ascii_letter(char32_t c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 inline bool is_digit(char32_t c) { return c >= '0' && c <= '9'; }
 
-inline std::u32string lower(std::u32string_view text) {
-  std::u32string out(text);
-  std::ranges::transform(out, out.begin(), [](char32_t c) { return Py_UNICODE_TOLOWER(c); });
-  return out;
+// Unicode's White_Space, which lacks the four separator controls that is_space() includes.
+inline bool is_white_space(char32_t c) { return is_space(c) && (c < 0x1c || c > 0x1f); }
+inline bool is_one_of(char32_t c, std::u32string_view set) { return set.find(c) != set.npos; }
+
+// Returns the offset of the first character from `i` on that does not satisfy `predicate`.
+template <typename Predicate>
+size_t skip(std::u32string_view text, size_t i, const Predicate& predicate) {
+  while (i < text.size() && predicate(text[i])) ++i;
+  return i;
 }
 
+std::u32string lower(std::u32string_view text);
+
+// Converts "API-Key" and "api_key" to "apikey".
+std::u32string without_separators(std::u32string_view name);
 // Converts "dbPassword", "DB-Password" and "db password" to "db_password".
 std::u32string to_snake_case(std::u32string_view name);
 // Whether `name` is that of an authorization header, whose value starts with a scheme.
