@@ -1,7 +1,8 @@
 # The parts of the Python module that do not depend on Python (docs/python.md).
 ragfs_library(openviking_client "openviking/client;openviking/snapshots" DEPS ragfs_runtime)
-ragfs_only_with(GIT ragfs_openviking_client SOURCES snapshots/git_snapshots.cc snapshots/git_store.cc
-                DEPS PkgConfig::GIT2)
+file(GLOB snapshot_sources snapshots/*.cc)
+ragfs_only_with(GIT ragfs_openviking_client SOURCES ${snapshot_sources} DEPS PkgConfig::GIT2 PkgConfig::ZLIB)
+ragfs_only_with(S3 ragfs_openviking_client SOURCES snapshots/s3_git_storage.cc)
 ragfs_only_with(SERVER ragfs_openviking_client SOURCES client/metrics_endpoint.cc DEPS PkgConfig::PROMETHEUS_PULL)
 
 # The cache provider that an unmodified OpenViking loads (docs/openviking.md). It exports one symbol.

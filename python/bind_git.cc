@@ -2,15 +2,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <type_traits>
 #include <utility>
 
 #include "openviking/snapshots/git_snapshots.h"
+#include "openviking/snapshots/text_diff.h"
 #include "python/bind.h"
 
 namespace ragfs::python {
 namespace {
-
-using py::arg;
 
 // Typed access to keyword arguments. A missing or mistyped argument raises ValueError.
 class KeywordArgs {
@@ -26,21 +26,24 @@ class KeywordArgs {
 
   bool has(const char* name) const { return kwargs_.contains(name) && !kwargs_[name].is_none(); }
 
-  std::string text(const char* name) const {
+  // Valid as long as the keyword arguments.
+  std::string_view view(const char* name) const {
     if (!kwargs_.contains(name)) reject(fmt::format("missing required kwarg: {}", name));
-    const py::object value = kwargs_[name];
-    if (!PyUnicode_Check(value.ptr())) reject(fmt::format("kwarg {} must be a string", name));
-    return std::string(text_of(value, name));
+    const std::optional<std::string_view> text = utf8_of(py::object(kwargs_[name]));
+    if (!text) reject(fmt::format("kwarg {} must be a string", name));
+    return *text;
   }
+  std::string text(const char* name) const { return std::string(view(name)); }
   std::optional<std::string> optional_text(const char* name) const {
     return has(name) ? std::optional(text(name)) : std::nullopt;
   }
   std::optional<uint64_t> number(const char* name) const {
     if (!has(name)) return std::nullopt;
     const py::object value = kwargs_[name];
-    const bool valid = PyLong_Check(value.ptr()) && !PyBool_Check(value.ptr());
-    if (!valid || number_of(value, name) < 0) reject(fmt::format("kwarg {} must be a non-negative integer", name));
-    return static_cast<uint64_t>(number_of(value, name));
+    const uint64_t number = PyLong_AsUnsignedLongLong(value.ptr());
+    if (PyErr_Occurred() == nullptr) return number;
+    PyErr_Clear();
+    reject(fmt::format("kwarg {} must be a non-negative integer", name));
   }
   bool flag(const char* name) const {
     if (!has(name)) return false;
@@ -54,32 +57,69 @@ class KeywordArgs {
     bool valid = PySequence_Check(value.ptr()) && !PyUnicode_Check(value.ptr());
     for (size_t i = 0; valid && i < py::len(value); ++i) {
       const py::object item = value[py::int_(i)];
-      valid = PyUnicode_Check(item.ptr());
-      if (valid) out.emplace_back(text_of(item, name));
+      const std::optional<std::string_view> text = utf8_of(item);
+      valid = text.has_value();
+      if (valid) out.emplace_back(*text);
     }
     if (!valid) reject(fmt::format("kwarg {} must be a list of strings", name));
     return out;
   }
   openviking::GitAuthor author() const { return {text("author_name"), text("author_email")}; }
-  Context context() const { return context_of(has("ctx") ? py::object(kwargs_["ctx"]) : py::object(py::none())); }
+  // The `ctx` argument, with the account of the `account` argument.
+  Context context() const {
+    Context ctx = context_of(has("ctx") ? py::object(kwargs_["ctx"]) : py::object(py::none()));
+    ctx.account = text("account");
+    return ctx;
+  }
 
  private:
+  // Returns nothing unless `object` is a str without lone surrogates.
+  static std::optional<std::string_view> utf8_of(py::handle object) {
+    Py_ssize_t size = 0;
+    const char* const text = PyUnicode_AsUTF8AndSize(object.ptr(), &size);
+    if (text != nullptr) return std::string_view(text, static_cast<size_t>(size));
+    PyErr_Clear();
+    return std::nullopt;
+  }
   [[noreturn]] static void reject(const std::string& reason) { throw_error({"ValueError", reason}); }
   const py::kwargs& kwargs_;
 };
 
-openviking::GitSnapshots snapshots(BoundClient& self) {
-  const std::string& base_dir = self.client->options().git_dir;
-  if (base_dir.empty()) throw_error({"AGFSNotSupportedError", "git feature disabled"});
-  return {*self.client, base_dir};
+using openviking::GitSnapshots;
+
+void require_git(const BoundClient& self) {
+  if (!self.client->options().git.enabled) throw_error({"AGFSNotSupportedError", "git feature disabled"});
+}
+
+// Calls `function` with the snapshots of ctx.account, without the GIL, and raises its error.
+template <typename Function>
+auto with_snapshots(BoundClient& self, const Context& ctx, const Function& function) {
+  return value_or_throw(without_gil([&]() -> std::invoke_result_t<Function, GitSnapshots&> {
+    ClientResult<GitSnapshots> git = GitSnapshots::open(*self.client, ctx);
+    if (!git) return std::unexpected(std::move(git.error()));
+    return function(*git);
+  }));
+}
+
+// The next two functions accept file names that are not valid UTF-8.
+py::list text_list(const std::vector<std::string>& texts) {
+  py::list out;
+  for (const std::string& text : texts) out.append(text_object(text));
+  return out;
+}
+
+py::list pair_list(const std::vector<std::pair<std::string, std::string>>& pairs) {
+  py::list out;
+  for (const auto& [first, second] : pairs) out.append(py::make_tuple(text_object(first), text_object(second)));
+  return out;
 }
 
 py::dict author_dict(const openviking::GitAuthor& author) {
   py::dict out;
-  out["name"] = author.name;
-  out["email"] = author.email;
+  out["name"] = text_object(author.name);
+  out["email"] = text_object(author.email);
   out["time_seconds"] = author.time_seconds;
-  out["tz_offset_seconds"] = 0;
+  out["tz_offset_seconds"] = author.tz_offset_seconds;
   return out;
 }
 
@@ -90,16 +130,17 @@ py::dict commit_dict(const openviking::GitCommit& commit) {
   out["parents"] = commit.parents;
   out["author"] = author_dict(commit.author);
   out["committer"] = author_dict(commit.committer);
-  out["message"] = commit.message;
+  out["message"] = text_object(commit.message);
   return out;
 }
 
 py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
-  openviking::GitSnapshots git = snapshots(self);
+  require_git(self);
   const KeywordArgs args(kwargs, {"account", "branch", "message", "paths", "author_name", "author_email"});
-  openviking::CommitRequest request{args.text("account"), args.text("branch"), args.text("message"), args.author(),
-                                    args.texts("paths")};
-  const openviking::CommitResult result = value_or_throw(without_gil([&] { return git.commit(std::move(request)); }));
+  const Context ctx = args.context();
+  const openviking::CommitRequest request{args.text("branch"), args.text("message"), args.author(),
+                                          args.texts("paths")};
+  const auto result = with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.commit(request); });
   py::dict out;
   out["result"] = result.created ? "created" : "noop";
   out["commit_oid"] = result.oid;
@@ -112,14 +153,14 @@ py::dict plan_dict(const openviking::RestoreResult& result) {
   py::list to_write;
   for (const auto& [path, oid] : result.written) {
     py::dict item;
-    item["path"] = path;
+    item["path"] = text_object(path);
     item["oid"] = oid;
     to_write.append(item);
   }
   py::dict diff;
   diff["to_write"] = to_write;
-  diff["to_delete"] = result.deleted;
-  diff["unchanged"] = result.unchanged;
+  diff["to_delete"] = text_list(result.deleted);
+  diff["unchanged"] = text_list(result.unchanged);
   return diff;
 }
 
@@ -132,16 +173,16 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
   out["deleted"] = result.deleted.size();
   out["unchanged"] = result.unchanged.size();
   py::list written;
-  for (const auto& [path, oid] : result.written) written.append(path);
+  for (const auto& [path, oid] : result.written) written.append(text_object(path));
   out["written_paths"] = written;
-  out["deleted_paths"] = result.deleted;
+  out["deleted_paths"] = text_list(result.deleted);
   return out;
 }
 
 [[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
   py::dict payload = applied_dict(result);
-  payload["failed_writes"] = result.failed_writes;
-  payload["failed_deletes"] = result.failed_deletes;
+  payload["failed_writes"] = pair_list(result.failed_writes);
+  payload["failed_deletes"] = pair_list(result.failed_deletes);
   const std::string text =
       fmt::format("restore writeback partial: {} write(s) and {} delete(s) failed after ref advanced to {}",
                   result.failed_writes.size(), result.failed_deletes.size(), result.created);
@@ -151,14 +192,17 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
 }
 
 py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
-  openviking::GitSnapshots git = snapshots(self);
+  require_git(self);
   const KeywordArgs args(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run",
                                   "author_name", "author_email"});
-  const openviking::RestoreRequest request{
-      args.text("account"),          args.text("branch"), args.text("source_commit"), args.optional_text("project_dir"),
-      args.optional_text("message"), args.author(),       args.flag("dry_run")};
-  const Context context = args.context();
-  const openviking::RestoreResult result = value_or_throw(without_gil([&] { return git.restore(context, request); }));
+  const Context ctx = args.context();
+  const openviking::RestoreRequest request{.branch = args.text("branch"),
+                                           .source = args.text("source_commit"),
+                                           .directory = args.optional_text("project_dir"),
+                                           .message = args.optional_text("message"),
+                                           .author = args.author(),
+                                           .dry_run = args.flag("dry_run")};
+  const auto result = with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.restore(request); });
   if (!result.failed_writes.empty() || !result.failed_deletes.empty()) throw_partial(result);
   py::dict out;
   if (!result.created.empty()) out = applied_dict(result);
@@ -171,58 +215,53 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
 }
 
 py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
-  const openviking::GitSnapshots git = snapshots(self);
+  require_git(self);
   const KeywordArgs args(kwargs, {"account", "target_ref", "path", "max_blob_bytes"});
-  const std::string account = args.text("account");
+  const Context ctx = args.context();
   const std::string reference = args.text("target_ref");
   const auto path = args.optional_text("path");
-  const auto max_bytes = args.number("max_blob_bytes");
-  if (path) value_or_throw(openviking::check_git_path(*path, "invalid path", "path"));
-  const auto store = value_or_throw(git.store(account));
-  const openviking::GitCommit commit = value_or_throw(without_gil([&] { return store->resolve(reference); }));
-  if (!path) return commit_dict(commit);
-  const auto entry = value_or_throw(store->find(commit.tree, *path));
-  if (!entry) throw_error({"AGFSPathNotFoundError", fmt::format("path not found in tree: {}", *path)});
-  if (entry->is_dir) {
-    throw_error({"AGFSInvalidOperationError", fmt::format("path is a directory, not a file: {}", *path)});
-  }
-  const std::string content = value_or_throw(without_gil([&] { return store->read_file(entry->oid, max_bytes); }));
+  const uint64_t max_bytes = args.number("max_blob_bytes").value_or(UINT64_MAX);
+  if (!path)
+    return commit_dict(with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.show_commit(reference); }));
+  const auto file =
+      with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.show_file(reference, *path, max_bytes); });
   py::dict out;
-  out["oid"] = entry->oid;
-  out["size"] = content.size();
-  out["bytes"] = bytes_object(content);
+  out["oid"] = file.oid;
+  out["size"] = file.content.size();
+  out["bytes"] = bytes_object(file.content);
   return out;
 }
 
 py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
   constexpr uint64_t kDefaultLimit = 20;
-  const openviking::GitSnapshots git = snapshots(self);
+  require_git(self);
   const KeywordArgs args(kwargs, {"account", "branch", "limit", "paths"});
-  const std::string account = args.text("account");
+  const Context ctx = args.context();
   const std::string branch = args.text("branch");
   const uint64_t limit = args.number("limit").value_or(kDefaultLimit);
   const auto paths = args.texts("paths").value_or(std::vector<std::string>());
-  const auto commits = value_or_throw(without_gil([&] { return git.log(account, branch, limit, paths); }));
+  const auto commits = with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.log(branch, limit, paths); });
   py::list out;
   for (const openviking::GitCommit& commit : commits) out.append(commit_dict(commit));
   return out;
 }
 
 py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
-  const openviking::GitSnapshots git = snapshots(self);
+  require_git(self);
   const KeywordArgs args(kwargs, {"account", "head", "base", "paths"});
-  const std::string account = args.text("account");
+  const Context ctx = args.context();
   const std::string head = args.text("head");
   const auto base = args.optional_text("base");
   const auto directories = args.texts("paths").value_or(std::vector<std::string>());
-  return py::cast(value_or_throw(without_gil([&] { return git.diff(account, base, head, directories); })));
+  return pair_list(with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.diff(base, head, directories); }));
 }
 
-py::object git_diff_text(BoundClient&, py::handle before, py::handle after, py::handle fromfile, py::handle tofile,
-                         py::handle, py::handle) {
-  const py::object lines = py::module_::import("difflib").attr("unified_diff")(
-      before.attr("splitlines")(true), after.attr("splitlines")(true), fromfile, tofile);
-  return py::str("").attr("join")(lines);
+py::object git_diff_text(BoundClient&, const py::kwargs& kwargs) {
+  const KeywordArgs args(kwargs, {"before", "after", "fromfile", "tofile", "timeout_ms", "max_output_bytes"});
+  openviking::DiffRequest request{args.view("before"), args.view("after"), args.view("fromfile"), args.view("tofile")};
+  request.timeout_ms = args.number("timeout_ms").value_or(request.timeout_ms);
+  request.max_output_bytes = args.number("max_output_bytes").value_or(request.max_output_bytes);
+  return py::str(value_or_throw(without_gil([&] { return openviking::unified_diff(request); })));
 }
 
 }  // namespace
@@ -233,8 +272,7 @@ void bind_git(ClientClass& type) {
   type.def("git_show", git_show);
   type.def("git_log", git_log);
   type.def("git_diff_paths", git_diff_paths);
-  type.def("git_diff_text", git_diff_text, py::kw_only(), arg("before"), arg("after"), arg("fromfile"), arg("tofile"),
-           arg("timeout_ms") = 500, arg("max_output_bytes") = 20 << 20);
+  type.def("git_diff_text", git_diff_text);
 }
 
 }  // namespace ragfs::python

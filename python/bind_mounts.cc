@@ -217,8 +217,8 @@ py::object cache_stats(BoundClient& self) {
 py::object health(BoundClient& self) {
   py::dict out;
   out["status"] = "healthy";
-  out["git_enabled"] = self.client->options().git_dir.empty() ? "false" : "true";
-  if (self.client->options().git_backend) out["git_backend"] = *self.client->options().git_backend;
+  out["git_enabled"] = self.client->options().git.enabled ? "true" : "false";
+  if (self.client->options().git.backend) out["git_backend"] = *self.client->options().git.backend;
   return out;
 }
 

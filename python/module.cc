@@ -1,6 +1,10 @@
 // The module ragfs_python: a drop-in replacement for OpenViking's module of that name (docs/python.md).
+#include <fmt/format.h>
 #include <pybind11/pybind11.h>
+#include <string.h>
 
+#include <cerrno>
+#include <fstream>
 #include <nlohmann/json.hpp>
 
 #include "openviking/client/module_log.h"
@@ -10,9 +14,30 @@
 namespace ragfs::python {
 namespace {
 
+// Returns the section `git` of the TOML file `path`, or null.
+nlohmann::json read_git_section(const std::string& path) {
+  const py::object toml = py::module_::import(PY_VERSION_HEX >= 0x030B0000 ? "tomllib" : "tomli");
+  std::ifstream file(path, std::ios::binary);
+  std::string text;
+  for (char c = 0; file.get(c);) text += c;
+  if (!file.eof()) {
+    throw_error({"RuntimeError", fmt::format("read config_path {}: {} (os error {})", path, ::strerror(errno), errno)});
+  }
+  py::object section;
+  try {
+    section = toml.attr("loads")(bytes_object(text).attr("decode")()).attr("get")("git");
+  } catch (const py::error_already_set& error) {
+    if (!error.matches(PyExc_ValueError)) throw;
+    throw_error({"RuntimeError", fmt::format("parse config_path: {}: {}", path, std::string(py::str(error.value())))});
+  }
+  if (section.is_none()) return nullptr;
+  if (!PyDict_Check(section.ptr())) throw_error({"RuntimeError", "parse config_path: git must be a table in " + path});
+  return config_of(section);
+}
+
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
   const std::string path = optional_text(config_path, "config_path").value_or("");
-  const std::string git_path = optional_text(git_config_path, "git_config_path").value_or("");
+  const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
   nlohmann::json sections;
   if (!config.is_none()) {
     if (!PyDict_Check(config.ptr())) throw_type_error("argument 'config': object cannot be cast as 'dict'");
@@ -20,7 +45,11 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
     if (dict.contains("service_name")) (void)text_of(dict["service_name"], "service_name");
     sections = config_of(config);
   }
-  openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_path));
+  const bool has_git = sections.contains("git");
+  const nlohmann::json git_section = git_path && !has_git ? read_git_section(*git_path) : nlohmann::json();
+  openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_section));
+  if (git_path && has_git)
+    options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(*bound->client);

@@ -6,6 +6,7 @@
 #include "openviking/client/client_metrics.h"
 #include "openviking/client/module_log.h"
 #include "ragfs/base/features.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
 
@@ -39,6 +40,14 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
   if (client->mounts_.caches() && client->options_.config.cache.provider == "dynamic") {
     return provider_init_error("provider libraries are not loaded by this build; use the provider embedded or redis");
+  }
+  if (const std::optional<S3Section>& s3 = client->options_.git.s3) {
+    MountConfig mount;
+    mount.type = "s3fs";
+    mount.s3 = *s3;
+    auto backend = open_backend(mount, client->options_.config.cache);
+    if (!backend) return fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
+    client->git_s3fs_ = *std::move(backend);
   }
   auto metrics = serve_metrics(*client->instance_);
   if (!metrics) return std::unexpected(std::move(metrics.error()));

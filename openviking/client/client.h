@@ -33,6 +33,8 @@ class Client {
   ClientWriter& writer() { return writer_; }
   const Instance& instance() const { return *instance_; }
   const Options& options() const { return options_; }
+  // The unmounted s3fs backend whose bucket stores snapshots. Requires options().git.s3.
+  const FileSystem& git_s3fs() const { return *git_s3fs_; }
 
   // Closes the cache and stops renewing locks in the background. File operations continue to work. Idempotent.
   void close();
@@ -47,6 +49,7 @@ class Client {
   ClientReader reader_;
   ClientWriter writer_;
   std::shared_ptr<MetricsEndpoint> metrics_;  // may be nullptr
+  std::shared_ptr<FileSystem> git_s3fs_;
   std::atomic<bool> closed_{false};
 };
 

@@ -120,7 +120,7 @@ TEST(ClientLocks, RemoveKeepsConcurrentlyCreatedFile) {
 TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
   const nlohmann::json config = {{"service_name", "s"},
                                  {"pathlock", {{"lock_expire_secs", 5e9}, {"lock_timeout_secs", 1e10}}}};
-  auto options = parse_options("", config, "");
+  auto options = parse_options("", config, nullptr);
   ASSERT_TRUE(options.has_value()) << options.error().message;
   const std::unique_ptr<Client> client = std::move(*Client::open(std::move(*options)));
   ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());

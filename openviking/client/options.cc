@@ -236,24 +236,9 @@ ClientResult<void> parse_ov_conf_encryption(const Json& file, const std::string&
 }
 
 ClientResult<void> parse_git(const Json& section, Options& options) {
-  if (!section.is_object()) return bad_value("git config must be an object");
-  std::string backend = "local";
-  bool enabled = false;
-  if (!read_field(section, "backend", backend) || !read_field(section, "enabled", enabled)) {
-    return bad_config("Invalid git config: a field has the wrong type");
-  }
-  if (backend != "local" && backend != "s3") return bad_value(fmt::format("unsupported git backend: {}", backend));
-  if (enabled && !feature::kGit.built) return bad_value("git.enabled: " + feature::kGit.missing_message());
-  if (enabled && !section.contains(backend)) return bad_value(fmt::format("[git.{}] missing", backend));
-  options.git_backend = backend;
-  if (!enabled || backend != "local") return {};  // the git_* methods then report "git feature disabled"
-  const Json& local = section["local"];
-  if (!local.is_object() || !local.contains("base_dir")) {
-    return bad_config("Invalid git config: missing field `base_dir`");
-  }
-  if (!read_field(local, "base_dir", options.git_dir)) {
-    return bad_config("Invalid git config: invalid type of base_dir, expected a string");
-  }
+  auto git = parse_git_options(section);
+  if (!git) return std::unexpected(std::move(git.error()));
+  options.git = *std::move(git);
   return {};
 }
 
@@ -401,7 +386,7 @@ void warn_about_cache(Options& options) {
 }  // namespace
 
 ClientResult<Options> parse_options(const std::string& config_path, const Json& config,
-                                    const std::string& git_config_path) {
+                                    const Json& git_section) {
   Options options;
   const bool has_config = config.is_object();
   if (has_config || !config_path.empty()) {
@@ -409,21 +394,14 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
     const auto service_name = config["service_name"].get<std::string>();
     options.config.cache.name_space = service_name.empty() ? "openviking-server" : service_name;
   }
-  const Json sections = has_config ? config : Json::object();
+  Json sections = has_config ? config : Json::object();
+  if (!sections.contains("git") && git_section.is_object()) sections["git"] = git_section;
   if (sections.contains("encryption")) {
     if (auto parsed = parse_encryption(sections["encryption"], options); !parsed)
       return std::unexpected(parsed.error());
   }
   if (!config_path.empty()) {
     if (auto parsed = parse_ov_conf(config_path, sections, options); !parsed) return std::unexpected(parsed.error());
-  }
-  if (!git_config_path.empty()) {
-    const auto text = read_file(git_config_path);
-    if (!text) return bad_config("read config_path " + text.error().message);
-    if (!sections.contains("git")) {
-      return bad_config("git_config_path is not supported; pass the section git in config instead");
-    }
-    options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
   const bool has_cache = sections.contains("cache");
   ClientResult<void> parsed;

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "openviking/client/client_error.h"
+#include "openviking/client/git_options.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 
@@ -27,14 +28,14 @@ struct Options {
   std::optional<LogConfig> log;            // destination of warnings (module_log.h)
   std::optional<CacheConfig> redis;        // OpenViking's Redis, which also stores locks and queues
   std::shared_ptr<const KeyRing> keys;     // for all mounts except queues; nullptr = no encryption
-  std::optional<std::string> git_backend;  // reported by health()
-  std::string git_dir;                     // base directory of snapshots; "" = snapshots are disabled
+  GitOptions git;
   std::vector<std::string> warnings;       // about options that have no effect
 };
 
 // `config` is null if the caller passed none. `config_path` names ov.conf. An empty path means no file.
+// `git_section` is the section `git` of the file git_config_path, or null. It applies if `config` has no such section.
 // Errors: ValueError, RuntimeError or TypeError, with upstream's messages.
 ClientResult<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
-                                    const std::string& git_config_path);
+                                    const nlohmann::json& git_section);
 
 }  // namespace ragfs::openviking

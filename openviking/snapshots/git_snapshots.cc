@@ -6,39 +6,62 @@
 #include <set>
 #include <utility>
 
+#include "openviking/snapshots/git_names.h"
 #include "openviking/snapshots/snapshot_filter.h"
+#include "ragfs/base/features.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::openviking {
 namespace {
 
 constexpr size_t kShortOidDigits = 12;
+constexpr size_t kMaxReadBatchFiles = 64;
+constexpr uint64_t kMaxReadBatchBytes = 16 << 20;
+// Upstream's limits for a log with paths.
+constexpr size_t kMaxLogPaths = 32;
+constexpr size_t kMaxLogPathDepth = 64;
+constexpr size_t kMaxLogScannedCommits = 1'000;
 
-bool is_at_or_below(std::string_view path, std::string_view top) {
-  return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
-}
-
-std::string tree_path(const std::string& account, std::string_view path) {
-  return fmt::format("/local/{}{}{}", account, path.empty() ? "" : "/", path);
+bool is_absent(const ClientError& error) {
+  return error.type == "AGFSNotFoundError" || error.type == "AGFSNotADirectoryError";
 }
 
 std::unexpected<ClientError> vfs_error(const ClientError& error) {
   return fail_with("RuntimeError", "vfs: " + error.message);
 }
 
-std::vector<std::pair<std::string, std::string>> differences(const GitFiles& before, const GitFiles& after) {
-  std::vector<std::pair<std::string, std::string>> out;
+GitChanges changes_between(const GitFiles& before, const GitFiles& after) {
+  GitChanges changes;
   for (const auto& [path, oid] : after) {
     const auto old = before.find(path);
-    if (old == before.end()) out.emplace_back(path, "added");
-    if (old != before.end() && old->second != oid) out.emplace_back(path, "modified");
+    if (old == before.end() || old->second != oid) changes[path] = oid;
   }
   for (const auto& [path, oid] : before) {
-    if (!after.contains(path)) out.emplace_back(path, "deleted");
+    if (!after.contains(path)) changes[path] = std::nullopt;
   }
-  std::ranges::sort(out);
-  return out;
+  return changes;
 }
+
+// Runs the writes and deletions of a restore. After one has failed slowly, the others fail without being tried.
+// Otherwise a silent server would cost one timeout per file.
+class StallDetector {
+ public:
+  // Returns the error message, or nothing if `step` succeeded.
+  template <typename Step>
+  std::optional<std::string> run(const Step& step) {
+    constexpr int64_t kStallMs = 10'000;
+    if (stall_) return "not attempted after an earlier failure: " + *stall_;
+    const Deadline slow = Deadline::in_ms(kStallMs);
+    const ClientResult<void> status = step();
+    if (status) return std::nullopt;
+    if (slow.expired() || is_interrupted()) stall_ = status.error().message;
+    return status.error().message;
+  }
+
+ private:
+  std::optional<std::string> stall_;
+};
 
 GitAuthor with_current_time(GitAuthor author) {
   author.time_seconds = Clock::system().wall_ns() / kNsPerSec;
@@ -47,144 +70,230 @@ GitAuthor with_current_time(GitAuthor author) {
 
 ClientResult<void> check_git_paths(const std::vector<std::string>& paths) {
   for (const std::string& path : paths) {
-    if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return valid;
+    if (auto valid = check_git_path(path); !valid) return valid;
   }
   return {};
 }
 
-// Returns the files below `directory` in `commit`. The result is empty if either does not exist.
-ClientResult<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>& commit,
-                                const std::string& directory) {
-  if (!commit) return GitFiles();
-  auto files = store.files(commit->tree, directory);
-  if (!files) return std::unexpected(std::move(files.error()));
-  return std::move(*files).value_or(GitFiles());
+ClientResult<void> check_log_limits(const std::set<std::string>& paths) {
+  if (paths.size() > kMaxLogPaths) {
+    return fail_with("AGFSInvalidOperationError",
+                     fmt::format("too many log filter paths: {} exceeds limit {}", paths.size(), kMaxLogPaths));
+  }
+  for (const std::string& path : paths) {
+    const size_t depth = static_cast<size_t>(std::ranges::count(path, '/')) + 1;
+    if (depth <= kMaxLogPathDepth) continue;
+    return fail_with("AGFSInvalidOperationError",
+                     fmt::format("log filter path {:?} has depth {}, exceeds limit {}", path, depth, kMaxLogPathDepth));
+  }
+  return {};
+}
+
+ClientResult<std::optional<GitEntry>> entry_in(GitStore& store, const std::optional<GitCommit>& commit,
+                                               const std::string& path) {
+  if (!commit) return std::nullopt;
+  return store.find(commit->tree, path);
+}
+
+// Returns the files below `directory`, relative to it. The result is empty if there is no such commit or directory.
+ClientResult<GitFiles> files_below(GitStore& store, const std::optional<GitCommit>& commit,
+                                   const std::string& directory) {
+  const auto entry = entry_in(store, commit, directory);
+  if (!entry) return std::unexpected(entry.error());
+  if (!*entry || !(*entry)->is_dir()) return GitFiles();
+  return store.files((*entry)->oid);
+}
+
+// Returns the files at and below `paths`, relative to the account.
+ClientResult<GitFiles> files_at(GitStore& store, const std::optional<GitCommit>& commit,
+                                const std::vector<std::string>& paths) {
+  GitFiles files;
+  for (const std::string& path : paths) {
+    const auto entry = entry_in(store, commit, path);
+    if (!entry) return std::unexpected(entry.error());
+    if (!*entry) continue;
+    if (!(*entry)->is_dir()) {
+      files[path] = (*entry)->oid;
+      continue;
+    }
+    auto below = store.files((*entry)->oid, path.empty() ? "" : path + "/");
+    if (!below) return below;
+    files.merge(*below);
+  }
+  return files;
+}
+
+ClientResult<bool> changes_any(GitStore& store, const GitCommit& commit, const std::optional<GitCommit>& parent,
+                               const std::set<std::string>& paths) {
+  for (const std::string& path : paths) {
+    const auto current = store.find(commit.tree, path);
+    if (!current) return std::unexpected(current.error());
+    const auto old = entry_in(store, parent, path);
+    if (!old) return std::unexpected(old.error());
+    if (current->value_or(GitEntry()).oid != old->value_or(GitEntry()).oid) return true;
+  }
+  return false;
 }
 
 }  // namespace
 
-ClientResult<std::set<std::string>> GitSnapshots::list_files(const Context& ctx,
-                                                             const std::vector<std::string>& paths) {
-  std::set<std::string> files;
+ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx) {
+  if (auto valid = check_git_account(ctx.account); !valid) return std::unexpected(std::move(valid.error()));
+  const GitOptions& options = client.options().git;
+  if constexpr (feature::kS3.built) {
+    if (options.s3) {
+      const std::string& prefix = options.s3->prefix;
+      const std::string key_prefix = fmt::format("{}{}{}/", prefix, prefix.empty() ? "" : "/", ctx.account);
+      return GitSnapshots(client, ctx, s3_git_storage(ctx, client.git_s3fs(), key_prefix));
+    }
+  }
+  return GitSnapshots(client, ctx, local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account)));
+}
+
+std::string GitSnapshots::client_path(std::string_view path) const {
+  std::string full = fmt::format("/local/{}{}{}", ctx_.account, path.empty() ? "" : "/", path);
+  // The client trims white space from a path before it removes a final '/'. Without one it would access another file.
+  if (trim_path(full).size() != full.size()) full += '/';
+  return full;
+}
+
+ClientResult<std::map<std::string, uint64_t>> GitSnapshots::list_files(const std::vector<std::string>& paths) {
+  std::map<std::string, uint64_t> files;
   for (const std::string& path : paths) {
-    const std::string top = tree_path(ctx.account, path);
-    const auto info = client_.reader().stat(ctx, top);
-    if (!info && (path.empty() || info.error().type != "AGFSNotFoundError")) return vfs_error(info.error());
+    const auto info = client_.reader().stat(ctx_, client_path(path));
+    if (!info && (path.empty() || !is_absent(info.error()))) return vfs_error(info.error());
     if (!info || !info->is_dir()) {
-      files.insert(path);
+      files[path] = info ? info->size : 0;
       continue;
     }
-    TreeQuery query;
+    TreeQuery query;  // without on_unreadable: the files of a skipped directory would be recorded as deleted
     query.options.show_hidden = true;
-    const auto entries = client_.reader().tree(ctx, top, query);
+    const auto entries = client_.reader().tree(ctx_, client_path(path), query);
     if (!entries) return vfs_error(entries.error());
     for (const TreeEntry& entry : *entries) {
-      if (!entry.info.is_dir()) files.insert(path.empty() ? entry.rel_path : path + "/" + entry.rel_path);
+      if (entry.info.is_dir()) continue;
+      const std::string file = path.empty() ? entry.rel_path : path + "/" + entry.rel_path;
+      if (entry.info.kind == FileKind::other) {
+        // A link to a directory is not followed. If stat() fails, the read reports the error.
+        const auto target = client_.reader().stat(ctx_, client_path(file));
+        if (target && target->is_dir()) continue;
+      }
+      files[file] = entry.info.size;
     }
   }
   return files;
 }
 
-ClientResult<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& request, const GitFiles& known,
+ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& paths, const GitFiles& known,
                                              GitFiles& out) {
-  Context ctx;
-  ctx.account = request.account;
-  const auto rules = client_.reader().read(ctx, tree_path(request.account, SnapshotFilter::kIgnoreFile), 0, 0);
-  if (!rules && rules.error().type != "AGFSNotFoundError") return vfs_error(rules.error());
+  const auto rules = client_.reader().read(ctx_, client_path(SnapshotFilter::kIgnoreFile), 0, 0);
+  if (!rules && !is_absent(rules.error())) return vfs_error(rules.error());
   const auto filter = SnapshotFilter::parse(rules ? rules->view() : "");
   if (!filter) return std::unexpected(filter.error());
-  const auto files = list_files(ctx, request.paths.value_or(std::vector<std::string>{""}));
+  const auto files = list_files(paths);
   if (!files) return std::unexpected(files.error());
 
   uint64_t ignored = 0;
-  for (const std::string& file : *files) {
-    if (SnapshotFilter::is_built_in_exclusion(file)) continue;
-    if (filter->is_ignored(file)) {
-      ++ignored;
-      continue;
+  for (auto next = files->begin(); next != files->end();) {
+    if (is_interrupted()) return fail_with("RuntimeError", "the commit was interrupted");
+    std::vector<std::string> batch;
+    uint64_t batch_bytes = 0;
+    for (; next != files->end() && batch.size() < kMaxReadBatchFiles && batch_bytes < kMaxReadBatchBytes; ++next) {
+      const auto& [file, size_bytes] = *next;
+      if (SnapshotFilter::is_built_in_exclusion(file)) continue;
+      if (filter->is_ignored(file)) {
+        ++ignored;
+        continue;
+      }
+      batch.push_back(file);
+      batch_bytes += size_bytes;
     }
-    const auto bytes = client_.reader().read(ctx, tree_path(request.account, file), 0, 0);
-    if (!bytes && bytes.error().type == "AGFSNotFoundError") continue;
-    if (!bytes) return vfs_error(bytes.error());
-    auto oid = GitStore::hash(bytes->view());
-    const auto old = known.find(file);
-    if (oid && (old == known.end() || old->second != *oid)) oid = store.write_file(bytes->view());
-    if (!oid) return std::unexpected(std::move(oid.error()));
-    out[file] = std::move(*oid);
+    if (auto done = collect_batch(batch, known, out); !done) return std::unexpected(std::move(done.error()));
   }
   return ignored;
 }
 
-ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
-  const std::vector<std::string> paths = request.paths.value_or(std::vector<std::string>());
-  if (auto valid = check_git_paths(paths); !valid) return std::unexpected(valid.error());
-  const auto opened = store(request.account);
-  if (!opened) return std::unexpected(opened.error());
-  GitStore& store = **opened;
-  const auto head = store.branch(request.branch);
-  if (!head) return std::unexpected(head.error());
-  std::optional<GitCommit> parent;
-  if (*head) {
-    auto commit = store.commit(**head);
-    if (!commit) return std::unexpected(std::move(commit.error()));
-    parent = std::move(*commit);
+ClientResult<void> GitSnapshots::collect_batch(const std::vector<std::string>& files, const GitFiles& known,
+                                               GitFiles& out) {
+  std::vector<std::string> paths;
+  for (const std::string& file : files) paths.push_back(client_path(file));
+  const std::vector<ClientResult<Bytes>> contents = client_.reader().read_many(ctx_, paths);
+  for (size_t i = 0; i < files.size(); ++i) {
+    if (!contents[i] && is_absent(contents[i].error())) continue;
+    if (!contents[i]) return vfs_error(contents[i].error());
+    const auto oid = hash_object("blob", contents[i]->view());
+    if (!oid) return std::unexpected(oid.error());
+    out[files[i]] = *oid;
+    if (const auto old = known.find(files[i]); old != known.end() && old->second == *oid) continue;
+    if (auto added = store_.add_file(*oid, contents[i]->view()); !added) return added;
   }
-  const auto before = files_of(store, parent, "");
+  return {};
+}
+
+ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
+  if (request.paths) {
+    if (auto valid = check_git_paths(*request.paths); !valid) return std::unexpected(valid.error());
+  }
+  const std::vector<std::string> paths = request.paths.value_or(std::vector<std::string>{""});
+  const auto parent = store_.branch(request.branch);
+  if (!parent) return std::unexpected(parent.error());
+  const auto before = files_at(store_, *parent, paths);
   if (!before) return std::unexpected(before.error());
   GitFiles after;
-  if (request.paths) {
-    after = *before;
-    for (const std::string& path : paths) {
-      std::erase_if(after, [&](const auto& file) { return is_at_or_below(file.first, path); });
-    }
-  }
-  const auto ignored = collect(store, request, *before, after);
+  const auto ignored = collect(paths, *before, after);
   if (!ignored) return std::unexpected(ignored.error());
-  CommitResult result;
-  result.ignored = *ignored;
-  result.changed = differences(*before, after).size();
-  result.oid = head->value_or(Oid(40, '0'));
-  if (result.changed == 0) return result;
+  const GitChanges changes = changes_between(*before, after);
+  CommitResult result{
+      .oid = *parent ? (*parent)->oid : Oid(kOidDigits, '0'), .changed = changes.size(), .ignored = *ignored};
+  if (changes.empty()) return result;
   auto created =
-      store.advance(request.branch, *head, after, with_current_time(std::move(request.author)), request.message);
+      store_.advance(request.branch, *parent, changes, with_current_time(std::move(request.author)), request.message);
   if (!created) return std::unexpected(std::move(created.error()));
   result.created = true;
   result.oid = std::move(*created);
   return result;
 }
 
-void GitSnapshots::write_back(const Context& ctx, const std::string& account, GitStore& store, RestoreResult& result) {
+void GitSnapshots::write_back(RestoreResult& result) {
   using Files = std::vector<std::pair<std::string, Oid>>;
+  StallDetector steps;
   // Returns the files that could not be written.
   const auto write = [&](Files files) {
     Files failed;
     result.failed_writes.clear();
     for (auto& file : files) {
-      const auto content = store.read_file(file.second, std::nullopt);
-      const std::string path = tree_path(account, file.first);
-      auto status = content ? client_.writer().write(ctx, path, *content)
-                            : ClientResult<uint64_t>(std::unexpected(content.error()));
-      if (!status) result.failed_writes.emplace_back(file.first, "vfs: " + status.error().message);
-      (status ? result.written : failed).push_back(std::move(file));
+      const auto error = steps.run([&]() -> ClientResult<void> {
+        const auto content = store_.read_file(file.second);
+        if (!content) return std::unexpected(content.error());
+        const auto written = client_.writer().write(ctx_, client_path(file.first), *content);
+        if (!written) return vfs_error(written.error());
+        return {};
+      });
+      if (error) result.failed_writes.emplace_back(file.first, *error);
+      (error ? failed : result.written).push_back(std::move(file));
     }
     return failed;
   };
   Files failed = write(std::exchange(result.written, {}));
   const auto is_dir = [&](const std::string& path) {
-    const auto info = client_.reader().stat(ctx, path);
+    const auto info = client_.reader().stat(ctx_, path);
     return info && info->is_dir();
   };
   std::vector<std::string> deleted;
   for (std::string& file : result.deleted) {
-    const auto status = client_.writer().remove(ctx, tree_path(account, file), false);
-    if (!status && status.error().type != "AGFSNotFoundError" && status.error().type != "AGFSNotADirectoryError") {
-      result.failed_deletes.emplace_back(file, "vfs: " + status.error().message);
+    const auto error = steps.run([&]() -> ClientResult<void> {
+      const auto removed = client_.writer().remove(ctx_, client_path(file), /*recursive=*/false);
+      if (!removed && !is_absent(removed.error())) return vfs_error(removed.error());
+      return {};
+    });
+    if (error) {
+      result.failed_deletes.emplace_back(file, *error);
       continue;
     }
     // Also remove ancestors that are now empty, unless a restored file has replaced one.
     for (size_t slash = file.rfind('/'); slash != std::string::npos; slash = file.rfind('/', slash - 1)) {
-      const std::string parent = tree_path(account, file.substr(0, slash));
-      if (!is_dir(parent) || !client_.writer().remove(ctx, parent, /*recursive=*/false) || slash == 0) break;
+      const std::string parent = client_path(file.substr(0, slash));
+      if (!is_dir(parent) || !client_.writer().remove(ctx_, parent, /*recursive=*/false) || slash == 0) break;
     }
     deleted.push_back(std::move(file));
   }
@@ -194,13 +303,10 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
   std::ranges::sort(result.written);
 }
 
-ClientResult<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string& account,
-                                                const RestoreResult& result) {
-  if (!ctx.lease_ref.empty() || ctx.disable_auto_pathlock) return {};
-  std::vector<std::string> files = result.deleted;
-  for (const auto& [file, oid] : result.written) files.push_back(file);
-  for (const std::string& file : files) {
-    const std::string path = tree_path(account, file);
+ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
+  if (!ctx_.lease_ref.empty() || ctx_.disable_auto_pathlock) return {};
+  for (const auto& [file, oid] : changes) {
+    const std::string path = client_path(file);
     // If the check fails, the write reports the error.
     if (!client_.locks().leases().is_locked(path).value_or(false)) continue;
     return fail_with("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
@@ -208,139 +314,132 @@ ClientResult<void> GitSnapshots::check_unlocked(const Context& ctx, const std::s
   return {};
 }
 
-ClientResult<RestoreResult> GitSnapshots::plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
+ClientResult<RestoreResult> GitSnapshots::plan(const GitCommit& parent, const GitCommit& source,
                                                const std::string& directory) {
-  const auto source_files = store.files(source.tree, directory);
-  if (!source_files) return std::unexpected(source_files.error());
-  if (!*source_files) {
+  const auto entry = store_.find(source.tree, directory);
+  if (!entry) return std::unexpected(entry.error());
+  if (!*entry || !(*entry)->is_dir()) {
     return fail_with("AGFSNotFoundError",
                      fmt::format("project_dir \"{}\" not found as a subtree in commit {}", directory, source.oid));
   }
-  const auto head_files = files_of(store, parent, directory);
+  const auto source_files = store_.files((*entry)->oid);
+  if (!source_files) return std::unexpected(source_files.error());
+  const auto head_files = files_below(store_, parent, directory);
   if (!head_files) return std::unexpected(head_files.error());
   RestoreResult result{.head = parent.oid, .source = source.oid};
-  for (const auto& [path, oid] : **source_files) {
-    const auto old = head_files->find(path);
-    if (old != head_files->end() && old->second == oid) {
-      result.unchanged.push_back(path);
+  const GitChanges changes = changes_between(*head_files, *source_files);
+  for (const auto& [path, oid] : changes) {
+    if (oid) {
+      result.written.emplace_back(path, *oid);
     } else {
-      result.written.emplace_back(path, oid);
+      result.deleted.push_back(path);
     }
   }
-  for (const auto& [path, oid] : *head_files) {
-    if (!(*source_files)->contains(path)) result.deleted.push_back(path);
+  for (const auto& [path, oid] : *source_files) {
+    if (!changes.contains(path)) result.unchanged.push_back(path);
   }
   return result;
 }
 
-ClientResult<RestoreResult> GitSnapshots::restore(const Context& ctx, const RestoreRequest& request) {
+ClientResult<RestoreResult> GitSnapshots::restore(const RestoreRequest& request) {
   const std::string directory = request.directory.value_or("");
   if (request.directory) {
-    if (auto valid = check_git_path(directory, "invalid project_dir", "project_dir"); !valid) {
-      return std::unexpected(valid.error());
-    }
+    if (auto valid = check_git_path(directory, "project_dir"); !valid) return std::unexpected(valid.error());
   }
-  const auto opened = store(request.account);
-  if (!opened) return std::unexpected(opened.error());
-  GitStore& store = **opened;
-  const auto source = store.resolve(request.source);
+  const auto source = store_.resolve(request.source);
   if (!source) return std::unexpected(source.error());
-  const auto parent = store.head(request.branch);
+  const auto parent = store_.head(request.branch);
   if (!parent) return std::unexpected(parent.error());
-  auto planned = plan(store, *parent, *source, directory);
+  auto planned = plan(*parent, *source, directory);
   if (!planned || request.dry_run || (planned->written.empty() && planned->deleted.empty())) return planned;
   RestoreResult result = std::move(*planned);
 
-  auto files = files_of(store, *parent, "");
-  if (!files) return std::unexpected(std::move(files.error()));
   const std::string prefix = directory.empty() ? "" : directory + "/";
+  GitChanges changes;
   for (auto& [path, oid] : result.written) {
     path.insert(0, prefix);
-    (*files)[path] = oid;
+    changes[path] = oid;
   }
   for (std::string& path : result.deleted) {
     path.insert(0, prefix);
-    files->erase(path);
+    changes[path] = std::nullopt;
   }
-  if (auto unlocked = check_unlocked(ctx, request.account, result); !unlocked)
-    return std::unexpected(std::move(unlocked.error()));
+  if (auto unlocked = check_unlocked(changes); !unlocked) return std::unexpected(std::move(unlocked.error()));
   const std::string message = request.message.value_or(fmt::format(
       "restore {} from {}", directory.empty() ? "full tree" : directory, source->oid.substr(0, kShortOidDigits)));
-  auto created = store.advance(request.branch, parent->oid, *files, with_current_time(request.author), message);
+  auto created = store_.advance(request.branch, *parent, changes, with_current_time(request.author), message);
   if (!created) return std::unexpected(std::move(created.error()));
   result.created = std::move(*created);
-  Context write_ctx = ctx;
-  write_ctx.account = request.account;
-  write_back(write_ctx, request.account, store, result);
+  write_back(result);
   return result;
 }
 
-ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, const std::string& branch,
-                                                       uint64_t limit, const std::vector<std::string>& paths) const {
+ClientResult<SnapshotFile> GitSnapshots::show_file(const std::string& reference, const std::string& path,
+                                                   uint64_t max_bytes) {
+  if (auto valid = check_git_path(path); !valid) return std::unexpected(valid.error());
+  const auto commit = store_.resolve(reference);
+  if (!commit) return std::unexpected(commit.error());
+  const auto entry = store_.find(commit->tree, path);
+  if (!entry) return std::unexpected(entry.error());
+  if (!*entry) return fail_with("AGFSPathNotFoundError", "path not found in tree: " + path);
+  if ((*entry)->is_dir()) return fail_with("AGFSInvalidOperationError", "path is a directory, not a file: " + path);
+  auto content = store_.read_file((*entry)->oid, max_bytes);
+  if (!content) return std::unexpected(std::move(content.error()));
+  return SnapshotFile{(*entry)->oid, *std::move(content)};
+}
+
+ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& reference, uint64_t limit,
+                                                       const std::vector<std::string>& paths) {
   if (auto valid = check_git_paths(paths); !valid) return std::unexpected(valid.error());
-  const auto opened = store(account);
-  if (!opened) return std::unexpected(opened.error());
-  const GitStore& store = **opened;
-  const auto head = store.head(branch);
-  if (!head) return std::unexpected(head.error());
-  // Returns the object ID that a commit has at each of the paths.
-  const auto entries = [&](const std::optional<GitCommit>& commit) -> ClientResult<std::vector<Oid>> {
-    std::vector<Oid> oids;
-    for (const std::string& path : paths) {
-      const auto entry = commit ? store.find(commit->tree, path) : std::optional<GitStore::Entry>();
-      if (!entry) return std::unexpected(entry.error());
-      oids.push_back(*entry ? (*entry)->oid : Oid());
-    }
-    return oids;
-  };
+  const std::set<std::string> filter(paths.begin(), paths.end());
+  if (auto valid = check_log_limits(filter); !valid) return std::unexpected(valid.error());
   std::vector<GitCommit> out;
-  for (std::optional<Oid> next = head->oid; next && out.size() < limit;) {
-    auto commit = store.commit(*next);
-    if (!commit) return std::unexpected(std::move(commit.error()));
+  if (limit == 0) return out;
+  auto commit = store_.resolve(reference);
+  if (!commit) return std::unexpected(std::move(commit.error()));
+  for (size_t scanned = 1;; ++scanned) {
     std::optional<GitCommit> parent;
-    next.reset();
-    if (!commit->parents.empty()) next = commit->parents.front();
-    bool is_relevant = paths.empty();
-    if (!is_relevant) {
-      if (next) {
-        auto before = store.commit(*next);
-        if (!before) return std::unexpected(std::move(before.error()));
-        parent = std::move(*before);
-      }
-      const auto current = entries(*commit);
-      const auto old = entries(parent);
-      if (!current || !old) return std::unexpected(current ? old.error() : current.error());
-      is_relevant = *current != *old;
+    const bool needs_parent = !filter.empty() || out.size() + 1 < limit;
+    if (needs_parent && !commit->parents.empty()) {
+      auto found = store_.commit(commit->parents.front());
+      if (!found) return std::unexpected(std::move(found.error()));
+      parent = *std::move(found);
     }
-    if (is_relevant) out.push_back(std::move(*commit));
+    const auto matches = filter.empty() ? ClientResult<bool>(true) : changes_any(store_, *commit, parent, filter);
+    if (!matches) return std::unexpected(matches.error());
+    if (*matches) out.push_back(*std::move(commit));
+    if (!parent || out.size() == limit) return out;
+    if (!filter.empty() && scanned == kMaxLogScannedCommits) {
+      return fail_with("AGFSInvalidOperationError",
+                       fmt::format("snapshot log scan limit exceeded: scanned {0}/{0} commits, matched {1}/{2}",
+                                   scanned, out.size(), limit));
+    }
+    commit = *std::move(parent);
   }
-  return out;
 }
 
 ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
-    const std::string& account, const std::optional<std::string>& base, const std::string& head,
-    const std::vector<std::string>& directories) const {
+    const std::optional<std::string>& base, const std::string& head, const std::vector<std::string>& directories) {
   if (auto valid = check_git_paths(directories); !valid) return std::unexpected(valid.error());
-  const auto opened = store(account);
-  if (!opened) return std::unexpected(opened.error());
-  const GitStore& store = **opened;
   std::optional<GitCommit> before;
   if (base) {
-    auto commit = store.resolve(*base);
+    auto commit = store_.resolve(*base);
     if (!commit) return std::unexpected(std::move(commit.error()));
     before = std::move(*commit);
   }
-  const auto after = store.resolve(head);
+  const auto after = store_.resolve(head);
   if (!after) return std::unexpected(after.error());
   std::vector<std::pair<std::string, std::string>> out;
   std::set<std::string> seen;  // the directories may be nested
   for (const std::string& directory : directories) {
-    const auto old = files_of(store, before, directory);
-    const auto current = files_of(store, *after, directory);
-    if (!old || !current) return std::unexpected(old ? current.error() : old.error());
-    for (auto& [path, change] : differences(*old, *current)) {
-      path.insert(0, directory + "/");
-      if (seen.insert(path).second) out.emplace_back(std::move(path), std::move(change));
+    const auto old = files_below(store_, before, directory);
+    if (!old) return std::unexpected(old.error());
+    const auto current = files_below(store_, *after, directory);
+    if (!current) return std::unexpected(current.error());
+    for (const auto& [file, oid] : changes_between(*old, *current)) {
+      const std::string path = directory + "/" + file;
+      if (seen.insert(path).second)
+        out.emplace_back(path, !oid ? "deleted" : old->contains(file) ? "modified" : "added");
     }
   }
   return out;

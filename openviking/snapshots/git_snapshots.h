@@ -2,12 +2,14 @@
 //
 // A commit holds every file below /local/ACCOUNT that SnapshotFilter does not exclude. A restore changes only files
 // that are in the source commit or in the branch's head.
-// Thread-safety: all methods may be called from any thread.
+// Thread-safety: use an object from one thread only. Any number of objects may work on the same account.
 #pragma once
 
+#include <map>
+#include <memory>
 #include <optional>
-#include <set>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -17,7 +19,6 @@
 namespace ragfs::openviking {
 
 struct CommitRequest {
-  std::string account;
   std::string branch;
   std::string message;
   GitAuthor author;                               // time_seconds is replaced with the current time
@@ -32,7 +33,6 @@ struct CommitResult {
 };
 
 struct RestoreRequest {
-  std::string account;
   std::string branch;
   std::string source;  // a branch or a commit
   std::optional<std::string> directory;
@@ -53,43 +53,60 @@ struct RestoreResult {
   std::vector<std::pair<std::string, std::string>> failed_deletes;
 };
 
+struct SnapshotFile {
+  Oid oid;
+  std::string content;
+};
+
 class GitSnapshots {
  public:
-  GitSnapshots(Client& client, std::string base_dir) : client_(client), base_dir_(std::move(base_dir)) {}
+  // Uses the storage in client.options().git, which must be enabled. ctx.account is the account; the rest of `ctx`
+  // applies to the reads and writes of its files. Does no I/O. Errors: those of check_git_account().
+  static ClientResult<GitSnapshots> open(Client& client, const Context& ctx);
 
-  // Errors: those of GitStore and SnapshotFilter; RuntimeError `vfs: ...` for a file that cannot be read.
+  // All methods can also fail with the errors of GitStore and check_git_path().
+
+  // Errors: those of SnapshotFilter; RuntimeError `vfs: ...` for a file or directory that cannot be read.
   ClientResult<CommitResult> commit(CommitRequest request);
-  // `ctx` is used for the writes.
-  // Errors: those of GitStore; AGFSNotFoundError if the source lacks the directory; LockAcquisitionError.
-  ClientResult<RestoreResult> restore(const Context& ctx, const RestoreRequest& request);
+  // Errors: AGFSNotFoundError if the source lacks the directory; LockAcquisitionError.
+  ClientResult<RestoreResult> restore(const RestoreRequest& request);
+  // `reference` is as for GitStore::resolve(), here and below.
+  ClientResult<GitCommit> show_commit(const std::string& reference) { return store_.resolve(reference); }
+  // Errors: AGFSPathNotFoundError; AGFSInvalidOperationError for a directory; AGFSResourceExhaustedError.
+  ClientResult<SnapshotFile> show_file(const std::string& reference, const std::string& path, uint64_t max_bytes);
   // Returns commits newest first. If `paths` is not empty, returns only commits that changed one of them.
-  ClientResult<std::vector<GitCommit>> log(const std::string& account, const std::string& branch, uint64_t limit,
-                                           const std::vector<std::string>& paths) const;
+  // Errors: AGFSInvalidOperationError beyond upstream's limits on `paths` and on the commits that are searched.
+  ClientResult<std::vector<GitCommit>> log(const std::string& reference, uint64_t limit,
+                                           const std::vector<std::string>& paths);
   // Returns each changed file below `directories` with "added", "modified" or "deleted". Without `base`, every file
   // counts as added.
-  ClientResult<std::vector<std::pair<std::string, std::string>>> diff(
-      const std::string& account, const std::optional<std::string>& base, const std::string& head,
-      const std::vector<std::string>& directories) const;
-  ClientResult<std::unique_ptr<GitStore>> store(const std::string& account) const {
-    return GitStore::open(base_dir_, account);
-  }
+  ClientResult<std::vector<std::pair<std::string, std::string>>> diff(const std::optional<std::string>& base,
+                                                                      const std::string& head,
+                                                                      const std::vector<std::string>& directories);
 
  private:
-  // Lists the files at and below `paths` in ctx.account. A path that does not exist is listed as a file.
-  ClientResult<std::set<std::string>> list_files(const Context& ctx, const std::vector<std::string>& paths);
-  // Adds the requested files to `out`, and stores the contents that differ from `known`. Returns the number of
-  // ignored files.
-  ClientResult<uint64_t> collect(GitStore& store, const CommitRequest& request, const GitFiles& known, GitFiles& out);
+  GitSnapshots(Client& client, Context ctx, std::unique_ptr<GitStorage> storage)
+      : client_(client), ctx_(std::move(ctx)), store_(std::move(storage)) {}
+
+  // Returns the client's path of a file of the account.
+  std::string client_path(std::string_view path) const;
+  // Returns the size of each file at and below `paths`. A path that does not exist is listed as an empty file.
+  ClientResult<std::map<std::string, uint64_t>> list_files(const std::vector<std::string>& paths);
+  // Adds the files at and below `paths` to `out`, and stores the contents that differ from `known`. Returns the number
+  // of ignored files.
+  ClientResult<uint64_t> collect(const std::vector<std::string>& paths, const GitFiles& known, GitFiles& out);
+  ClientResult<void> collect_batch(const std::vector<std::string>& files, const GitFiles& known, GitFiles& out);
+
   // Computes the changes that a restore of `directory` would make.
-  static ClientResult<RestoreResult> plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
-                                          const std::string& directory);
+  ClientResult<RestoreResult> plan(const GitCommit& parent, const GitCommit& source, const std::string& directory);
   // A restore that fails after the branch has moved cannot be repeated, so this checks for locked files first.
-  ClientResult<void> check_unlocked(const Context& ctx, const std::string& account, const RestoreResult& result);
+  ClientResult<void> check_unlocked(const GitChanges& changes);
   // Applies the planned writes and deletions to the files, and records the failures in `result`.
-  void write_back(const Context& ctx, const std::string& account, GitStore& store, RestoreResult& result);
+  void write_back(RestoreResult& result);
 
   Client& client_;
-  const std::string base_dir_;
+  Context ctx_;
+  GitStore store_;
 };
 
 }  // namespace ragfs::openviking

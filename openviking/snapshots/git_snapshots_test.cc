@@ -18,11 +18,17 @@ const std::string kBranch = "main";
 class GitSnapshotsTest : public testing::Test {
  protected:
   void SetUp() override {
-    client_ = std::move(*Client::open(Options()));
+    Options options;
+    options.git = {.enabled = true, .base_dir = dir_.path()};
+    client_ = std::move(*Client::open(std::move(options)));
     ASSERT_TRUE(client_->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
-    git_.emplace(*client_, dir_.path());
   }
 
+  GitSnapshots git() const {
+    Context ctx;
+    ctx.account = "acme";
+    return *GitSnapshots::open(*client_, ctx);
+  }
   void put(const std::string& path, std::string_view data) {
     ASSERT_TRUE(client_->writer().write(Context(), "/local/acme/" + path, data).has_value());
   }
@@ -30,18 +36,18 @@ class GitSnapshotsTest : public testing::Test {
     const auto bytes = client_->reader().read(Context(), "/local/acme/" + path, 0, 0);
     return bytes ? bytes->str() : bytes.error().type;
   }
-  ClientResult<CommitResult> commit() {
-    return git_->commit({"acme", kBranch, "message", {"N", "n@e", 0}, std::nullopt});
-  }
+  ClientResult<CommitResult> commit() { return git().commit({kBranch, "message", {"N", "n@e", 0}, std::nullopt}); }
   size_t commits() const {
-    const auto log = git_->log("acme", kBranch, 100, {});
+    const auto log = git().log(kBranch, 100, {});
     return log ? log->size() : 0;
+  }
+  std::string object_file(const Oid& oid) const {
+    return dir_ / ("acme/objects/" + oid.substr(0, 2) + "/" + oid.substr(2));
   }
   std::string ref() const { return dir_ / ("acme/refs/heads/" + kBranch); }
 
   redis_test::TempDir dir_;
   std::unique_ptr<Client> client_;
-  std::optional<GitSnapshots> git_;
 };
 
 TEST_F(GitSnapshotsTest, ReadsPackedRefs) {
@@ -56,15 +62,50 @@ TEST_F(GitSnapshotsTest, ReadsPackedRefs) {
   EXPECT_EQ(commits(), 2U);
 }
 
+TEST_F(GitSnapshotsTest, ReadsPackedObjects) {
+  put("notes/a.md", "one");
+  const auto first = commit();
+  ASSERT_TRUE(first.has_value());
+  std::ofstream(dir_ / "acme/HEAD") << "ref: refs/heads/main\n";
+  ASSERT_EQ(redis_test::run_program({"git", "--git-dir=" + (dir_ / "acme"), "repack", "-adq"}), 0);
+  ASSERT_FALSE(std::filesystem::exists(object_file(first->oid)));
+  put("notes/b.md", "two");
+  ASSERT_TRUE(commit().has_value());
+  EXPECT_EQ(git().show_file(first->oid.substr(0, 6), "notes/a.md", 3).value().content, "one");
+  EXPECT_EQ(git().show_file(kBranch, "notes/a.md", 2).error().type, "AGFSResourceExhaustedError");
+}
+
+TEST_F(GitSnapshotsTest, CommitReplacesAnObjectThatAPowerFailureTruncated) {
+  const std::filesystem::path file = object_file(*hash_object("blob", "one"));
+  std::filesystem::create_directories(file.parent_path());
+  std::ofstream(file) << encode_loose_object("blob", "one")->substr(0, 5);
+  put("a.md", "one");
+  ASSERT_TRUE(commit().has_value());
+  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().content, "one");
+}
+
+TEST(LooseObjectTest, DamageIsDetected) {
+  const std::string data = std::string(100, 'a') + "end";
+  const Oid oid = *hash_object("blob", data);
+  const std::string stored = *encode_loose_object("blob", data);
+  EXPECT_EQ(decode_loose_object(oid, stored, UINT64_MAX).value().data, data);
+  EXPECT_FALSE(decode_loose_object(oid, *encode_loose_object("blob", "other"), UINT64_MAX).has_value());
+  for (size_t i = 0; i < stored.size(); ++i) {
+    EXPECT_FALSE(decode_loose_object(oid, stored.substr(0, i), UINT64_MAX).has_value()) << i;
+    std::string changed = stored;
+    changed[i] = static_cast<char>(~changed[i]);
+    EXPECT_FALSE(decode_loose_object(oid, changed, UINT64_MAX).has_value()) << i;
+  }
+}
+
 TEST_F(GitSnapshotsTest, UnreadableBranchIsAnError) {
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
   FaultyFiles files;
   files.add(FaultyFiles::Fault("openat", EIO).on("refs/heads/main"));
-  const auto store = GitStore::open(dir_.path(), "acme", files);
-  ASSERT_TRUE(store.has_value());
-  EXPECT_FALSE((*store)->branch(kBranch).has_value());
-  EXPECT_TRUE((*store)->branch(kBranch).has_value()) << "the fault is injected only once";
+  GitStore store(local_git_storage(dir_ / "acme", files));
+  EXPECT_FALSE(store.branch(kBranch).has_value());
+  EXPECT_TRUE(store.branch(kBranch).has_value()) << "the fault is injected only once";
 
   std::filesystem::resize_file(ref(), 0);  // simulates a power failure
   put("a.md", "two");
@@ -78,13 +119,12 @@ TEST_F(GitSnapshotsTest, BranchDoesNotMoveIfSyncFails) {
   ASSERT_TRUE(commit().has_value());
   FaultyFiles files;
   files.add(FaultyFiles::Fault("syncfs", EIO));
-  const auto store = GitStore::open(dir_.path(), "acme", files);
-  ASSERT_TRUE(store.has_value());
-  const auto before = (*store)->branch(kBranch);
+  GitStore store(local_git_storage(dir_ / "acme", files));
+  const auto before = store.branch(kBranch);
   ASSERT_TRUE(before.has_value());
-  EXPECT_FALSE((*store)->advance(kBranch, *before, {}, {"N", "n@e", 0}, "lost").has_value());
-  EXPECT_EQ(*(*store)->branch(kBranch), *before);
-  EXPECT_TRUE((*store)->advance(kBranch, *before, {}, {"N", "n@e", 0}, "kept").has_value());
+  EXPECT_FALSE(store.advance(kBranch, *before, {}, {"N", "n@e", 0}, "lost").has_value());
+  EXPECT_EQ(store.head(kBranch)->oid, (*before)->oid);
+  EXPECT_TRUE(store.advance(kBranch, *before, {}, {"N", "n@e", 0}, "kept").has_value());
 }
 
 TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
@@ -97,8 +137,7 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
   ASSERT_TRUE(directory.has_value());
 
   const auto restore = [&](const Oid& source) {
-    return git_->restore(Context(),
-                         {.account = "acme", .branch = kBranch, .source = source, .author = {"N", "n@e", 0}});
+    return git().restore({.branch = kBranch, .source = source, .author = {"N", "n@e", 0}});
   };
   const auto to_file = restore(file->oid);
   ASSERT_TRUE(to_file.has_value());

@@ -1,405 +1,232 @@
 #include "openviking/snapshots/git_store.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <git2.h>
-#include <string.h>
-#include <sys/file.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
-#include <array>
-#include <filesystem>
-#include <utility>
+#include <cctype>
+#include <set>
 
-#include "ragfs/base/file_io.h"
-#include "ragfs/base/fork_guard.h"
+#include "openviking/snapshots/git_names.h"
 
 namespace ragfs::openviking {
 namespace {
 
 constexpr size_t kMinOidPrefixDigits = 4;
+constexpr size_t kMaxCachedEntries = 200'000;
+constexpr size_t kMaxUnwrittenObjects = 256;
+constexpr size_t kMaxUnwrittenBytes = 16 << 20;
 
-template <typename T, void (*Free)(T*)>
-struct Deleter {
-  void operator()(T* object) const { Free(object); }
-};
-template <typename T, void (*Free)(T*)>
-using Owned = std::unique_ptr<T, Deleter<T, Free>>;
-using OwnedTree = Owned<git_tree, git_tree_free>;
+std::string ref_of_branch(const std::string& name) { return "refs/heads/" + name; }
 
-std::unexpected<ClientError> store_error(std::string_view object) {
-  const git_error* error = git_error_last();
-  return fail_with("RuntimeError",
-                   fmt::format("object store error: {}: {}", object, error == nullptr ? "" : error->message));
-}
-
-std::unexpected<ClientError> object_not_found(std::string_view oid) {
-  return fail_with("AGFSNotFoundError", fmt::format("object store error: object not found: {}", oid));
-}
-
-std::string oid_text(const git_oid& oid) {
-  std::string text(GIT_OID_HEXSZ, '0');
-  git_oid_fmt(text.data(), &oid);
+std::string lower_case_oid(std::string text) {
+  for (char& c : text) c = static_cast<char>(std::tolower(c));
   return text;
 }
 
-git_oid oid_of(const Oid& text) {
-  git_oid oid{};
-  (void)git_oid_fromstrp(&oid, text.c_str());
-  return oid;
-}
-
-bool is_hex(std::string_view text) {
-  return std::ranges::all_of(
-      text, [](char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F'); });
-}
-
-ClientResult<void> check_account(const std::string& account) {
-  const auto invalid = [](const std::string& reason) {
-    return fail_with("AGFSInvalidPathError", "invalid account id: " + reason);
-  };
-  if (account.empty()) return invalid("account_id is empty");
-  if (account.starts_with('_')) return invalid("account_id cannot start with underscore _");
-  const bool plain = std::ranges::all_of(account, [](char c) {
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-           std::string_view("_-.@").find(c) != std::string_view::npos;
-  });
-  if (!plain || account == "." || account == "..") {
-    return invalid(fmt::format("account_id must be an alphanumeric string: \"{}\"", account));
-  }
-  return {};
-}
-
-ClientResult<std::string> branch_file(const std::string& directory, const std::string& name) {
-  const auto invalid = [](const char* reason) {
-    return fail_with("AGFSInvalidOperationError", fmt::format("ref store error: invalid ref name: {}", reason));
-  };
-  if (name.empty() || name.starts_with('/') || name.ends_with('/')) {
-    return invalid("ref name cannot start or end with '/'");
-  }
-  if (name.find("..") != std::string::npos) return invalid("ref name cannot contain '..'");
-  const auto is_bad = [](char c) { return static_cast<unsigned char>(c) <= ' ' || c == 0x7f; };
-  if (std::ranges::any_of(name, is_bad) || name.find_first_of("~^:?*[\\") != std::string::npos) {
-    return invalid("ref name contains invalid characters");
-  }
-  return fmt::format("{}/refs/heads/{}", directory, name);
-}
-
-std::unexpected<ClientError> ref_error(const std::string& path, int error) {
-  return fail_with("RuntimeError", fmt::format("ref store error: {}: {}", path, ::strerror(-error)));
-}
-
-// Returns nothing if the file does not exist. A directory at `path` holds other branches and counts as missing.
-ClientResult<std::optional<std::string>> read_ref_file(PosixFiles& files, const std::string& path) {
-  const OwnedFd fd(files,
-                   retry_interrupted([&] { return files.openat(AT_FDCWD, path.c_str(), O_RDONLY | O_CLOEXEC, 0); }));
-  if (fd.get() == -ENOENT || fd.get() == -ENOTDIR) return std::nullopt;
-  if (!fd) return ref_error(path, fd.get());
-  std::string text;
-  std::array<char, 4'096> part{};
-  while (true) {
-    const ssize_t bytes_read = pread_fully(files, fd.get(), part.data(), part.size(), static_cast<off_t>(text.size()));
-    if (bytes_read == -EISDIR) return std::nullopt;
-    if (bytes_read < 0) return ref_error(path, static_cast<int>(bytes_read));
-    text.append(part.data(), static_cast<size_t>(bytes_read));
-    if (static_cast<size_t>(bytes_read) < part.size()) return text;
-  }
-}
-
-// Returns 0 or the negated errno. One syncfs() also makes all previously written objects durable.
-int write_synced(PosixFiles& files, const std::string& path, std::string_view text) {
-  constexpr mode_t kMode = 0666;
-  OwnedFd fd(files, retry_interrupted([&] {
-               return files.openat(AT_FDCWD, path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, kMode);
-             }));
-  if (!fd) return fd.get();
-  if (const WriteProgress written = write_fully(files, fd.get(), text); written.error != 0) return written.error;
-  if (const int synced = retry_interrupted([&] { return files.syncfs(fd.get()); }); synced < 0) return synced;
-  return fd.close();
-}
-
-ClientResult<std::optional<Oid>> checked_oid(Oid oid, const std::string& path) {
-  if (oid.size() == GIT_OID_HEXSZ && is_hex(oid)) return oid;
-  return fail_with("RuntimeError",
-                   fmt::format("ref store error: backend error: invalid oid in ref file: \"{}\" in {}", oid, path));
-}
-
-// `directory` need not exist yet.
-bool open_objects(const std::string& directory, git_odb** objects) {
-  constexpr int kDefaultCompression = -1;
-  if (git_odb_new(objects) != 0) return false;
-  git_odb_backend* loose = nullptr;
-  git_odb_backend* packs = nullptr;
-  return git_odb_backend_loose(&loose, directory.c_str(), kDefaultCompression, 0, 0, 0) == 0 &&
-         git_odb_add_backend(*objects, loose, 1) == 0 && git_odb_backend_pack(&packs, directory.c_str()) == 0 &&
-         git_odb_add_backend(*objects, packs, 1) == 0;
-}
-
-GitAuthor author_of(const git_signature& signature) { return {signature.name, signature.email, signature.when.time}; }
-
 }  // namespace
 
-GitStore::GitStore(std::string directory, PosixFiles& files, git_odb* objects, git_repository* repository)
-    : directory_(std::move(directory)), files_(files), objects_(objects), repository_(repository) {}
-
-// libgit2 takes global locks, so every method that calls it has a DeferFork.
-GitStore::~GitStore() {
-  const DeferFork defer_fork;
-  git_repository_free(repository_);
-  git_odb_free(objects_);
-  git_libgit2_shutdown();
-}
-
-ClientResult<std::unique_ptr<GitStore>> GitStore::open(const std::string& base_dir, const std::string& account,
-                                                       PosixFiles& files) {
-  const DeferFork defer_fork;
-  if (auto valid = check_account(account); !valid) return std::unexpected(std::move(valid.error()));
-  const std::string directory = fmt::format("{}/{}", base_dir, account);
-  git_libgit2_init();
-  git_odb* objects = nullptr;
-  git_repository* repository = nullptr;
-  const bool opened =
-      open_objects(directory + "/objects", &objects) && git_repository_wrap_odb(&repository, objects) == 0;
-  std::unique_ptr<GitStore> store(new GitStore(directory, files, objects, repository));
-  if (!opened) return store_error(directory);
-  return store;
-}
-
-ClientResult<std::optional<Oid>> GitStore::branch(const std::string& name) const {
-  const auto path = branch_file(directory_, name);
-  if (!path) return std::unexpected(path.error());
-  const auto text = read_ref_file(files_, *path);
-  if (!text) return std::unexpected(text.error());
-  if (!*text) return packed_branch(name);
-  return checked_oid((*text)->substr(0, (*text)->find_first_of(" \r\n")), *path);
-}
-
-// `git gc` and `git pack-refs` move the branches into one file, with a line `OID refs/heads/NAME` for each.
-ClientResult<std::optional<Oid>> GitStore::packed_branch(const std::string& name) const {
-  const std::string path = directory_ + "/packed-refs";
-  const auto text = read_ref_file(files_, path);
-  if (!text) return std::unexpected(text.error());
-  if (!*text) return std::nullopt;
-  const size_t at = (*text)->find(fmt::format(" refs/heads/{}\n", name));
-  if (at == std::string::npos) return std::nullopt;
-  const size_t line = (*text)->rfind('\n', at) + 1;  // 0 in the first line
-  return checked_oid((*text)->substr(line, at - line), path);
-}
-
-ClientResult<GitCommit> GitStore::head(const std::string& name) const {
-  const auto oid = branch(name);
+ClientResult<std::optional<GitCommit>> GitStore::commit_at_ref(const std::string& ref) {
+  if (auto valid = check_git_ref(ref); !valid) return std::unexpected(std::move(valid.error()));
+  const auto oid = storage_->read_ref(ref);
   if (!oid) return std::unexpected(oid.error());
-  if (*oid) return commit(**oid);
-  return fail_with("AGFSNotFoundError", fmt::format("ref store error: ref not found: refs/heads/{}", name));
+  if (!*oid) return std::nullopt;
+  auto found = commit(**oid);
+  if (!found) return std::unexpected(std::move(found.error()));
+  return *std::move(found);
 }
 
-ClientResult<void> GitStore::move_branch(const std::string& name, const std::optional<Oid>& before, const Oid& after) {
-  const auto path = branch_file(directory_, name);
-  if (!path) return std::unexpected(path.error());
-  const auto failed = [&](const std::string& reason) {
-    return fail_with("RuntimeError", fmt::format("ref store error: {}: {}", *path, reason));
-  };
-  std::error_code error;
-  std::filesystem::create_directories(std::filesystem::path(*path).parent_path(), error);
-  if (error) return failed(error.message());
-  // An flock on the store's directory serializes branch updates. The kernel releases it if the process dies.
-  std::optional<DeferFork> defer_fork(std::in_place);
-  const OwnedFd lock(PosixFiles::system(), ::open(directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  const ForkGuard lock_guard = close_on_fork(lock.get());
-  defer_fork.reset();
-  if (!lock || ::flock(lock.get(), LOCK_EX) != 0) return failed("cannot lock the store");
-  const auto current = branch(name);
-  if (!current) return std::unexpected(current.error());
-  if (*current != before) {
-    return fail_with("GitConcurrentCommitError",
-                     fmt::format("branch {} was concurrently moved to {}", name, current->value_or("nothing")));
-  }
-  const std::string staged = *path + ".lock";  // git treats this file as a lock on the ref
-  if (const int done = write_synced(files_, staged, after + "\n"); done < 0) return ref_error(staged, done);
-  std::filesystem::rename(staged, *path, error);
-  if (error) return failed(error.message());
-  if (const int synced = retry_interrupted([&] { return files_.syncfs(lock.get()); }); synced < 0) {
-    return ref_error(*path, synced);
-  }
-  return {};
+ClientResult<GitCommit> GitStore::existing_commit_at_ref(const std::string& ref) {
+  auto found = commit_at_ref(ref);
+  if (!found) return std::unexpected(std::move(found.error()));
+  if (!*found) return fail_with("AGFSNotFoundError", "ref store error: ref not found: " + ref);
+  return **std::move(found);
 }
 
-ClientResult<GitCommit> GitStore::commit(const Oid& oid) const {
-  const DeferFork defer_fork;
-  const git_oid id = oid_of(oid);
-  git_commit* found = nullptr;
-  if (git_commit_lookup(&found, repository_, &id) != 0) return object_not_found(oid);
-  const Owned<git_commit, git_commit_free> owned(found);
-  GitCommit commit{oid,
-                   oid_text(*git_commit_tree_id(found)),
-                   {},
-                   author_of(*git_commit_author(found)),
-                   author_of(*git_commit_committer(found)),
-                   git_commit_message_raw(found)};
-  for (unsigned i = 0; i < git_commit_parentcount(found); ++i) {
-    commit.parents.push_back(oid_text(*git_commit_parent_id(found, i)));
-  }
-  return commit;
+ClientResult<std::optional<GitCommit>> GitStore::branch(const std::string& name) {
+  return commit_at_ref(ref_of_branch(name));
 }
 
-ClientResult<GitCommit> GitStore::resolve(const std::string& reference) const {
-  const DeferFork defer_fork;
+ClientResult<GitCommit> GitStore::head(const std::string& name) { return existing_commit_at_ref(ref_of_branch(name)); }
+
+ClientResult<GitCommit> GitStore::resolve(const std::string& reference) {
   if (reference.size() >= kMinOidPrefixDigits && is_hex(reference)) {
-    if (reference.size() == GIT_OID_HEXSZ) return commit(reference);
-    git_oid prefix{};
-    git_commit* found = nullptr;
-    if (reference.size() < GIT_OID_HEXSZ && git_oid_fromstrn(&prefix, reference.data(), reference.size()) == 0 &&
-        git_commit_lookup_prefix(&found, repository_, &prefix, reference.size()) == 0) {
-      const Owned<git_commit, git_commit_free> owned(found);
-      return commit(oid_text(*git_commit_id(found)));
+    return reference.size() == kOidDigits ? commit(lower_case_oid(reference)) : resolve_abbreviation(reference);
+  }
+  return reference.starts_with("refs/") ? existing_commit_at_ref(reference) : head(reference);
+}
+
+ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& reference) {
+  const auto oids = storage_->find_objects(lower_case_oid(reference));
+  if (!oids) return std::unexpected(oids.error());
+  const auto objects = storage_->read_objects(*oids, UINT64_MAX);
+  if (!objects) return std::unexpected(objects.error());
+  std::set<Oid> commits;
+  for (size_t i = 0; i < oids->size(); ++i) {
+    if ((*objects)[i].type == "commit") commits.insert((*oids)[i]);
+  }
+  if (commits.size() == 1) return commit(*commits.begin());
+  if (commits.size() > 1) {
+    return fail_with("AGFSInvalidOperationError", fmt::format("ambiguous OID prefix {} matches {} commits: {}",
+                                                              reference, commits.size(), fmt::join(commits, ", ")));
+  }
+  auto same_name = branch(reference);  // such as "2024"
+  if (!same_name) return std::unexpected(std::move(same_name.error()));
+  if (!*same_name) return fail_with("AGFSNotFoundError", "no commit found matching OID prefix " + reference);
+  return **std::move(same_name);
+}
+
+ClientResult<GitObject> GitStore::read_object(const Oid& oid, uint64_t max_bytes) {
+  auto objects = storage_->read_objects({&oid, 1}, max_bytes);
+  if (!objects) return std::unexpected(std::move(objects.error()));
+  return std::move(objects->front());
+}
+
+ClientResult<GitCommit> GitStore::commit(const Oid& oid) {
+  const auto object = read_object(oid);
+  if (!object) return std::unexpected(object.error());
+  return parse_commit(*object);
+}
+
+ClientResult<std::string> GitStore::read_file(const Oid& oid, uint64_t max_bytes) {
+  auto object = read_object(oid, max_bytes);
+  if (!object) return std::unexpected(std::move(object.error()));
+  return std::move(object->data);
+}
+
+ClientResult<std::vector<std::shared_ptr<const GitTree>>> GitStore::read_trees(const std::vector<Oid>& oids) {
+  if (cached_entries_ > kMaxCachedEntries) {
+    trees_.clear();
+    cached_entries_ = 0;
+  }
+  std::vector<Oid> missing;
+  std::ranges::copy_if(oids, std::back_inserter(missing), [&](const Oid& oid) { return !trees_.contains(oid); });
+  if (!missing.empty()) {
+    const auto objects = storage_->read_objects(missing, UINT64_MAX);
+    if (!objects) return std::unexpected(objects.error());
+    for (size_t i = 0; i < missing.size(); ++i) {
+      auto tree = parse_tree((*objects)[i]);
+      if (!tree) return std::unexpected(std::move(tree.error()));
+      cached_entries_ += tree->size();
+      trees_[missing[i]] = std::make_shared<const GitTree>(*std::move(tree));
     }
-    const auto same_name = branch(reference);
-    if (same_name && *same_name) return commit(**same_name);
-    return fail_with("AGFSNotFoundError", fmt::format("no commit found matching OID prefix {}", reference));
   }
-  constexpr std::string_view kBranches = "refs/heads/";
-  return head(reference.starts_with(kBranches) ? reference.substr(kBranches.size()) : reference);
+  std::vector<std::shared_ptr<const GitTree>> trees;
+  for (const Oid& oid : oids) trees.push_back(trees_[oid]);
+  return trees;
 }
 
-ClientResult<Oid> GitStore::write_commit(const Oid& tree, const std::optional<Oid>& parent, const GitAuthor& author,
-                                         const std::string& message) {
-  const DeferFork defer_fork;
-  for (const std::string& text : {author.name, author.email}) {
-    if (text.find_first_of("<>\n") == std::string::npos) continue;
-    return fail_with(
-        "RuntimeError",
-        "object store error: backend error: commit encode: Signature name or email must not contain '<', '>' "
-        "or \\n");
+ClientResult<std::optional<GitEntry>> GitStore::find(const Oid& tree, const std::string& path) {
+  GitEntry entry{tree, GitEntry::kDirectoryMode};
+  for (size_t start = 0; start < path.size();) {
+    if (!entry.is_dir()) return std::nullopt;
+    const auto trees = read_trees({entry.oid});
+    if (!trees) return std::unexpected(trees.error());
+    const size_t slash = std::min(path.find('/', start), path.size());
+    const auto child = trees->front()->find(path.substr(start, slash - start));
+    if (child == trees->front()->end()) return std::nullopt;
+    entry = child->second;
+    start = slash + 1;
   }
-  const std::string signature = fmt::format("{} <{}> {} +0000", author.name, author.email, author.time_seconds);
-  std::string text = fmt::format("tree {}\n", tree);
-  if (parent) text += fmt::format("parent {}\n", *parent);
-  text += fmt::format("author {}\ncommitter {}\n\n{}", signature, signature, message);
-  git_oid oid{};
-  if (git_odb_write(&oid, objects_, text.data(), text.size(), GIT_OBJECT_COMMIT) != 0) return store_error("commit");
-  return oid_text(oid);
+  return entry;
 }
 
-ClientResult<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, const std::string& path) const {
-  const DeferFork defer_fork;
-  const git_oid id = oid_of(tree);
-  git_tree* root = nullptr;
-  if (git_tree_lookup(&root, repository_, &id) != 0) return object_not_found(tree);
-  const OwnedTree owned(root);
-  if (path.empty()) return Entry{tree, true};
-  git_tree_entry* found = nullptr;
-  const int error = git_tree_entry_bypath(&found, root, path.c_str());
-  if (error == GIT_ENOTFOUND) return std::nullopt;
-  if (error != 0) return store_error(path);
-  const Owned<git_tree_entry, git_tree_entry_free> entry(found);
-  return Entry{oid_text(*git_tree_entry_id(found)), git_tree_entry_type(found) == GIT_OBJECT_TREE};
-}
-
-ClientResult<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::string& path) const {
-  const DeferFork defer_fork;
-  const auto found = find(tree, path);
-  if (!found) return std::unexpected(found.error());
-  if (!*found || !(*found)->is_dir) return std::nullopt;
-  const git_oid id = oid_of((*found)->oid);
-  git_tree* root = nullptr;
-  if (git_tree_lookup(&root, repository_, &id) != 0) return object_not_found((*found)->oid);
-  const OwnedTree owned(root);
+// Breadth first, so that the trees of one level are read together.
+ClientResult<GitFiles> GitStore::files(const Oid& tree, const std::string& prefix) {
   GitFiles files;
-  const auto add = [](const char* directory, const git_tree_entry* entry, void* into) {
-    if (git_tree_entry_type(entry) == GIT_OBJECT_BLOB) {
-      static_cast<GitFiles*>(into)->emplace(std::string(directory) + git_tree_entry_name(entry),
-                                            oid_text(*git_tree_entry_id(entry)));
+  std::vector<Oid> oids = {tree};
+  std::vector<std::string> prefixes = {prefix};
+  while (!oids.empty()) {
+    const auto trees = read_trees(std::exchange(oids, {}));
+    if (!trees) return std::unexpected(trees.error());
+    const std::vector<std::string> parents = std::exchange(prefixes, {});
+    for (size_t i = 0; i < parents.size(); ++i) {
+      for (const auto& [name, entry] : *(*trees)[i]) {
+        if (entry.is_dir()) {
+          oids.push_back(entry.oid);
+          prefixes.push_back(parents[i] + name + "/");
+        } else {
+          files.emplace(parents[i] + name, entry.oid);
+        }
+      }
     }
-    return 0;
-  };
-  if (git_tree_walk(root, GIT_TREEWALK_PRE, add, &files) != 0) return store_error("tree");
+  }
   return files;
 }
 
-// Writes the tree of the files below `prefix`. `next` points to the first of them and is advanced past the last.
-ClientResult<Oid> GitStore::write_directory(GitFiles::const_iterator& next, GitFiles::const_iterator end,
-                                            const std::string& prefix) {
-  const DeferFork defer_fork;
-  // Encoded here because git_treebuilder rejects names such as ".git", which snapshots may contain.
-  // Git's tree format: "MODE NAME\0OID" for each entry, sorted by name, with '/' appended to a directory's.
-  std::map<std::string, std::string> entries;
-  while (next != end && next->first.starts_with(prefix)) {
-    const std::string rest = next->first.substr(prefix.size());
-    const std::string name = rest.substr(0, rest.find('/'));
-    const bool is_dir = name != rest;
-    const ClientResult<Oid> child = is_dir ? write_directory(next, end, prefix + name + "/") : (next++)->second;
-    if (!child) return child;
-    const git_oid id = oid_of(*child);
-    entries.erase(name);  // a directory replaces a file of the same name
-    entries[is_dir ? name + "/" : name] = (is_dir ? "40000 " : "100644 ") + name + '\0' +
-                                          std::string(reinterpret_cast<const char*>(id.id), GIT_OID_RAWSZ);
+ClientResult<std::optional<Oid>> GitStore::edit_tree(const std::optional<Oid>& base, const std::string& prefix,
+                                                     GitChanges::const_iterator& next, GitChanges::const_iterator end) {
+  GitTree tree;
+  if (base) {
+    const auto trees = read_trees({*base});
+    if (!trees) return std::unexpected(trees.error());
+    tree = *trees->front();
   }
-  std::string tree;
-  for (const auto& [sort_key, entry] : entries) tree += entry;
-  git_oid oid{};
-  if (git_odb_write(&oid, objects_, tree.data(), tree.size(), GIT_OBJECT_TREE) != 0) return store_error("tree");
-  return oid_text(oid);
+  // The change of a file "a" comes before those below a directory "a". If both exist afterwards, the directory is kept.
+  while (next != end && next->first.starts_with(prefix)) {
+    const size_t slash = next->first.find('/', prefix.size());
+    const std::string name = next->first.substr(0, slash).substr(prefix.size());
+    if (slash == std::string::npos) {
+      tree.erase(name);
+      if (next->second) tree[name] = {*next->second, GitEntry::kFileMode};
+      ++next;
+      continue;
+    }
+    const auto old = tree.find(name);
+    std::optional<Oid> old_directory;
+    if (old != tree.end() && old->second.is_dir()) old_directory = old->second.oid;
+    const auto directory = edit_tree(old_directory, prefix + name + "/", next, end);
+    if (!directory) return directory;
+    if (old_directory) tree.erase(name);
+    if (*directory) tree[name] = {**directory, GitEntry::kDirectoryMode};
+  }
+  if (tree.empty() && !prefix.empty()) return std::nullopt;
+  auto oid = add_encoded("tree", encode_tree(tree));
+  if (!oid) return std::unexpected(std::move(oid.error()));
+  return *std::move(oid);
 }
 
-ClientResult<Oid> GitStore::advance(const std::string& name, const std::optional<Oid>& before, const GitFiles& files,
-                                    const GitAuthor& author, const std::string& message) {
-  auto next = files.begin();
-  const auto tree = write_directory(next, files.end(), "");
-  if (!tree) return tree;
-  auto created = write_commit(*tree, before, author, message);
+ClientResult<Oid> GitStore::advance(const std::string& name, const std::optional<GitCommit>& parent,
+                                    const GitChanges& changes, const GitAuthor& author, const std::string& message) {
+  const std::string ref = ref_of_branch(name);
+  if (auto valid = check_git_ref(ref); !valid) return std::unexpected(std::move(valid.error()));
+  std::optional<Oid> before;
+  std::optional<Oid> base;
+  if (parent) {
+    before = parent->oid;
+    base = parent->tree;
+  }
+  auto next = changes.begin();
+  const auto tree = edit_tree(base, "", next, changes.end());
+  if (!tree) return std::unexpected(tree.error());
+  auto created = add_encoded("commit", encode_commit(**tree, before, author, message));
   if (!created) return created;
-  if (auto moved = move_branch(name, before, *created); !moved) return std::unexpected(std::move(moved.error()));
+  if (auto flushed = flush(); !flushed) return std::unexpected(std::move(flushed.error()));
+  if (auto moved = storage_->swap_ref(ref, before, *created); !moved) return std::unexpected(std::move(moved.error()));
   return created;
 }
 
-ClientResult<Oid> GitStore::hash(std::string_view content) {
-  git_oid oid{};
-  if (git_odb_hash(&oid, content.data(), content.size(), GIT_OBJECT_BLOB) != 0) return store_error("hash");
-  return oid_text(oid);
+ClientResult<Oid> GitStore::add_encoded(std::string_view type, const ClientResult<std::string>& data) {
+  if (!data) return data;
+  auto oid = hash_object(type, *data);
+  if (!oid) return oid;
+  if (auto added = add_object(*oid, type, *data); !added) return std::unexpected(std::move(added.error()));
+  return oid;
 }
 
-ClientResult<Oid> GitStore::write_file(std::string_view content) {
-  const DeferFork defer_fork;
-  std::error_code error;
-  std::filesystem::create_directories(directory_ + "/objects", error);
-  if (error) return fail_with("RuntimeError", fmt::format("object store error: {}: {}", directory_, error.message()));
-  git_oid oid{};
-  if (git_odb_write(&oid, objects_, content.data(), content.size(), GIT_OBJECT_BLOB) != 0) return store_error("file");
-  return oid_text(oid);
+ClientResult<void> GitStore::add_object(const Oid& oid, std::string_view type, std::string_view data) {
+  if (std::ranges::find(unwritten_, oid, &LooseObject::oid) != unwritten_.end()) return {};
+  auto stored = encode_loose_object(type, data);
+  if (!stored) return std::unexpected(std::move(stored.error()));
+  unwritten_bytes_ += stored->size();
+  unwritten_.push_back({oid, *std::move(stored)});
+  if (unwritten_.size() < kMaxUnwrittenObjects && unwritten_bytes_ < kMaxUnwrittenBytes) return {};
+  return flush();
 }
 
-ClientResult<std::string> GitStore::read_file(const Oid& oid, std::optional<uint64_t> max_bytes) const {
-  const DeferFork defer_fork;
-  const git_oid id = oid_of(oid);
-  size_t size = 0;
-  git_object_t type{};
-  if (git_odb_read_header(&size, &type, objects_, &id) != 0) return object_not_found(oid);
-  if (max_bytes && size > *max_bytes) {
-    return fail_with("AGFSResourceExhaustedError",
-                     fmt::format("blob too large: {} bytes exceeds limit {} bytes", size, *max_bytes));
-  }
-  git_odb_object* found = nullptr;
-  if (git_odb_read(&found, objects_, &id) != 0) return object_not_found(oid);
-  const Owned<git_odb_object, git_odb_object_free> object(found);
-  return std::string(static_cast<const char*>(git_odb_object_data(found)), git_odb_object_size(found));
-}
-
-ClientResult<void> check_git_path(const std::string& path, const std::string& prefix, const std::string& name) {
-  const auto invalid = [&](const std::string& reason) {
-    return fail_with("AGFSInvalidPathError", fmt::format("{}: {} {}", prefix, name, reason));
-  };
-  if (path.empty()) return invalid("must be non-empty");
-  if (path.starts_with('/') || path.ends_with('/')) {
-    return invalid(fmt::format("must not start or end with '/': \"{}\"", path));
-  }
-  for (size_t at = 0; at <= path.size();) {
-    const size_t slash = std::min(path.find('/', at), path.size());
-    const std::string_view part = std::string_view(path).substr(at, slash - at);
-    if (part == "." || part == "..") return invalid(fmt::format("contains '.' or '..' segment: \"{}\"", path));
-    if (part.empty()) return invalid(fmt::format("contains an empty segment: \"{}\"", path));
-    at = slash + 1;
-  }
-  return {};
+ClientResult<void> GitStore::flush() {
+  unwritten_bytes_ = 0;
+  return storage_->write_objects(std::exchange(unwritten_, {}));
 }
 
 }  // namespace ragfs::openviking

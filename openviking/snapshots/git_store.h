@@ -1,12 +1,10 @@
-// GitStore: the git objects and branches of one account, in upstream's layout.
+// GitStore: the branches, commits and trees of one account, on top of a GitStorage.
 //
-// The store is a directory with git's `objects` and `refs`, but without a HEAD. Upstream RAGFS and git can read and
-// write it too. git_snapshots.h decides which files are stored.
-// Thread-safety: use an object from one thread only. Several objects, also in different processes, may share a
-// directory; branch updates are serialized.
+// It reads only the trees that a call needs, and batches objects so that S3 transfers them in parallel.
+// git_snapshots.h decides which files are stored.
+// Errors of all methods: those of GitStorage and check_git_ref().
+// Thread-safety: use an object from one thread only.
 #pragma once
-
-#include <git2/types.h>
 
 #include <cstdint>
 #include <map>
@@ -14,87 +12,66 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
-#include "openviking/client/client_error.h"
-#include "ragfs/base/posix_files.h"
+#include "openviking/snapshots/git_storage.h"
 
 namespace ragfs::openviking {
 
-// An object ID in hexadecimal.
-using Oid = std::string;
 // The files below a tree: path -> blob.
 using GitFiles = std::map<std::string, Oid>;
-
-struct GitAuthor {
-  std::string name;
-  std::string email;
-  int64_t time_seconds = 0;
-};
-
-struct GitCommit {
-  Oid oid;
-  Oid tree;
-  std::vector<Oid> parents;
-  GitAuthor author;
-  GitAuthor committer;
-  std::string message;
-};
+// Changes to the files below a tree: path -> new blob, or nothing for a deletion.
+using GitChanges = std::map<std::string, std::optional<Oid>>;
 
 class GitStore {
  public:
-  // Opens the store of `account` in `base_dir`. `files` is used only for refs; libgit2 accesses the objects directly.
-  // Errors of all methods, with upstream's messages: AGFSInvalidPathError (invalid account name), AGFSNotFoundError,
-  // RuntimeError (I/O failure or corruption).
-  static ClientResult<std::unique_ptr<GitStore>> open(const std::string& base_dir, const std::string& account,
-                                                      PosixFiles& files = PosixFiles::system());
-  ~GitStore();
-  GitStore(const GitStore&) = delete;
-  GitStore& operator=(const GitStore&) = delete;
+  explicit GitStore(std::unique_ptr<GitStorage> storage) : storage_(std::move(storage)) {}
 
   // Returns the head of a branch, or nothing if the branch does not exist.
-  // Errors: AGFSInvalidOperationError for an invalid name; RuntimeError if the ref cannot be read.
-  ClientResult<std::optional<Oid>> branch(const std::string& name) const;
-  // Returns the head commit of a branch. Errors: as branch(); AGFSNotFoundError if the branch does not exist.
-  ClientResult<GitCommit> head(const std::string& name) const;
-  // Commits `files` and moves or creates the branch. The objects are synced before the branch moves, and the branch is
-  // synced before this returns. Errors: GitConcurrentCommitError if the branch is no longer at `before`.
-  ClientResult<Oid> advance(const std::string& name, const std::optional<Oid>& before, const GitFiles& files,
-                            const GitAuthor& author, const std::string& message);
-  // `reference` is a branch name or a commit ID, which may be abbreviated to four digits.
-  ClientResult<GitCommit> resolve(const std::string& reference) const;
+  ClientResult<std::optional<GitCommit>> branch(const std::string& name);
+  // Like branch(). Errors: AGFSNotFoundError if the branch does not exist.
+  ClientResult<GitCommit> head(const std::string& name);
+  // `reference` is a branch, a full ref name, or a commit ID, which may be abbreviated to four digits.
+  // Errors: AGFSNotFoundError; AGFSInvalidOperationError if the abbreviation is ambiguous.
+  ClientResult<GitCommit> resolve(const std::string& reference);
+  ClientResult<GitCommit> commit(const Oid& oid);
 
-  ClientResult<GitCommit> commit(const Oid& oid) const;
-  // Returns the files below the directory `path` ("" = the whole tree), or nothing if there is no such directory.
-  ClientResult<std::optional<GitFiles>> files(const Oid& tree, const std::string& path) const;
-  struct Entry {
-    Oid oid;
-    bool is_dir = false;
-  };
-  // Returns nothing if `path` is not in the tree.
-  ClientResult<std::optional<Entry>> find(const Oid& tree, const std::string& path) const;
-
-  static ClientResult<Oid> hash(std::string_view content);
-  ClientResult<Oid> write_file(std::string_view content);
+  // Returns nothing if `path` is not in the tree. The path "" is the tree itself.
+  ClientResult<std::optional<GitEntry>> find(const Oid& tree, const std::string& path);
+  // Returns all files below a tree. `prefix` is put in front of each path.
+  ClientResult<GitFiles> files(const Oid& tree, const std::string& prefix = "");
   // Errors: AGFSResourceExhaustedError if the blob is larger than `max_bytes`.
-  ClientResult<std::string> read_file(const Oid& oid, std::optional<uint64_t> max_bytes) const;
+  ClientResult<std::string> read_file(const Oid& oid, uint64_t max_bytes = UINT64_MAX);
+
+  // Adds a blob whose ID is `oid`. It may stay in memory until advance().
+  ClientResult<void> add_file(const Oid& oid, std::string_view content) { return add_object(oid, "blob", content); }
+  // Commits `changes` on top of `parent`, and moves or creates the branch. Returns the new commit.
+  // Errors: GitConcurrentCommitError if the branch is no longer at `parent`.
+  ClientResult<Oid> advance(const std::string& name, const std::optional<GitCommit>& parent, const GitChanges& changes,
+                            const GitAuthor& author, const std::string& message);
 
  private:
-  ClientResult<std::optional<Oid>> packed_branch(const std::string& name) const;
-  ClientResult<void> move_branch(const std::string& name, const std::optional<Oid>& before, const Oid& after);
-  ClientResult<Oid> write_commit(const Oid& tree, const std::optional<Oid>& parent, const GitAuthor& author,
-                                 const std::string& message);
-  GitStore(std::string directory, PosixFiles& files, git_odb* objects, git_repository* repository);
-  ClientResult<Oid> write_directory(GitFiles::const_iterator& next, GitFiles::const_iterator end,
-                                    const std::string& prefix);
+  ClientResult<std::optional<GitCommit>> commit_at_ref(const std::string& ref);
+  ClientResult<GitCommit> existing_commit_at_ref(const std::string& ref);
+  ClientResult<GitCommit> resolve_abbreviation(const std::string& reference);
+  ClientResult<GitObject> read_object(const Oid& oid, uint64_t max_bytes = UINT64_MAX);
+  // Returns the trees in the order of `oids`.
+  ClientResult<std::vector<std::shared_ptr<const GitTree>>> read_trees(const std::vector<Oid>& oids);
 
-  const std::string directory_;
-  PosixFiles& files_;
-  git_odb* const objects_;
-  git_repository* const repository_;  // wraps objects_ only
+  // Applies the changes below `prefix` to the tree `base`. `next` points to the first of them and is advanced past the
+  // last. Returns the new tree, or nothing for an empty subdirectory.
+  ClientResult<std::optional<Oid>> edit_tree(const std::optional<Oid>& base, const std::string& prefix,
+                                             GitChanges::const_iterator& next, GitChanges::const_iterator end);
+  ClientResult<Oid> add_encoded(std::string_view type, const ClientResult<std::string>& data);
+  ClientResult<void> add_object(const Oid& oid, std::string_view type, std::string_view data);
+  ClientResult<void> flush();
+
+  std::unique_ptr<GitStorage> storage_;
+  std::map<Oid, std::shared_ptr<const GitTree>> trees_;  // a bounded cache
+  size_t cached_entries_ = 0;
+  std::vector<LooseObject> unwritten_;
+  size_t unwritten_bytes_ = 0;
 };
-
-// Checks that `path` is relative and normalized. Errors: AGFSInvalidPathError `<prefix>: <name> <problem>`.
-ClientResult<void> check_git_path(const std::string& path, const std::string& prefix, const std::string& name);
 
 }  // namespace ragfs::openviking

@@ -1,54 +1,80 @@
 """The git_* methods return the same results as upstream's, and each module reads the other's store."""
 
-import json
-import re
 from pathlib import Path
 
 import pytest
 
+import git_checks
+from git_checks import scenario
 from support import run
-from workers import HERE, OURS, run_python
-
-OID = re.compile(r"[0-9a-f]{40}|(?<=')[0-9a-f]{8,12}(?=')|(?<=from )[0-9a-f]{12}")
-TIME = re.compile(r'"time_seconds": \d+')
+from workers import OURS, run_python
 
 
-def run_worker(module: Path, work: Path, mode: str) -> str:
-    (work / "root").mkdir(parents=True, exist_ok=True)
-    return run_python(HERE / "git_worker.py", work / "root", work / "store", mode, module=module)
+def in_directory(store: Path) -> dict:
+    return {"local": {"base_dir": str(store)}}
 
 
-def without_times(text: str) -> list:
-    """Commit IDs depend on the time, so this replaces them with numbers in order of appearance."""
-    known: dict[str, str] = {}
-    text = TIME.sub('"time_seconds": 0', text)
-    return json.loads(OID.sub(lambda found: known.setdefault(found[0][:8], f"oid{len(known)}"), text))
-
-
-def fsck(work: Path) -> None:
-    store = work / "store" / "acme"
-    (store / "HEAD").write_text("ref: refs/heads/main\n")
-    run(["git", f"--git-dir={store}", "fsck", "--strict"], env={"GIT_INDEX_FILE": f"{work}/none"})
+def fsck(store: Path) -> None:
+    (store / "acme/HEAD").write_text("ref: refs/heads/main\n")
+    run(["git", f"--git-dir={store}/acme", "fsck", "--strict"], env={"GIT_INDEX_FILE": f"{store}/none"})
 
 
 def test_store_is_a_valid_repository(tmp_path):
-    run_worker(OURS, tmp_path, "all")
-    fsck(tmp_path)
+    git_checks.run_worker(OURS, tmp_path / "root", in_directory(tmp_path / "store"), "all")
+    fsck(tmp_path / "store")
 
 
 @pytest.mark.integration
 def test_git_is_compatible_with_upstream(upstream_module, tmp_path):
-    our_dir, upstream_dir = tmp_path / "ours", tmp_path / "upstream"
-    actual = without_times(run_worker(OURS, our_dir, "all"))
-    assert actual == without_times(run_worker(upstream_module, upstream_dir, "all"))
-    for work in (our_dir, upstream_dir):
-        assert json.loads(run_worker(OURS, work, "read")) == json.loads(run_worker(upstream_module, work, "read"))
-        fsck(work)
+    stores = [tmp_path / "our_store", tmp_path / "upstream_store"]
+    git_checks.check_same_results(upstream_module, tmp_path, *map(in_directory, stores))
+    for store in stores:
+        fsck(store)
+
+
+@pytest.mark.integration
+def test_modules_commit_alternately(upstream_module, tmp_path):
+    (tmp_path / "root").mkdir()
+    git_checks.check_alternating_commits(upstream_module, in_directory(tmp_path / "store"), tmp_path / "root")
+
+
+def test_concurrent_commits_are_not_lost(tmp_path):
+    (tmp_path / "root").mkdir()
+    git_checks.check_concurrent_commits(in_directory(tmp_path / "store"), tmp_path / "root")
+
+
+def test_log_scan_limit_and_ambiguous_commit_id(tmp_path):
+    assert scenario("long_history", tmp_path / "store", tmp_path) == {
+        "at_limit": [], "unfiltered": 1001, "ambiguous": "AGFSInvalidOperationError",
+        "beyond_limit": "AGFSInvalidOperationError: snapshot log scan limit exceeded: scanned 1000/1000 commits, "
+                        "matched 0/20",
+        "author": {"name": "a", "email": "b", "time_seconds": 1, "tz_offset_seconds": 5400}}
+
+
+@pytest.mark.parametrize("name", ["unreadable_files", "unreadable_objects", "unusual_names"])
+def test_nothing_is_taken_for_absent(tmp_path, name):
+    scenario(name, tmp_path)
+
+
+def test_git_config_path(tmp_path):
+    file = tmp_path / "git.toml"
+    s3 = "[git]\nenabled = true\nbackend = 's3'\n[git.s3]\nregion = 'r'\naccess_key = 'a'\nsecret_key = 'b'\n"
+    local = "[git]\nenabled = true\nlocal.base_dir = 'x'"
+    for text, expected in (("", {"git_enabled": "false"}),
+                           ("[git]\nenabled = false", {"git_enabled": "false", "git_backend": "local"}),
+                           (local, {"git_enabled": "true", "git_backend": "local"}),
+                           (s3 + "bucket = 'tree'", {"git_enabled": "true", "git_backend": "s3"})):
+        file.write_text(text)
+        assert scenario("health", file) == {"status": "healthy", **expected}
+    for text, error in ((s3, "RuntimeError"), ("git =", "RuntimeError"), ("git = 1", "RuntimeError"),
+                        ("[git]\nenabled = 1", "RuntimeError"), ("[git]\nenabled = true", "ValueError")):
+        file.write_text(text)
+        assert scenario("health", file) == error
 
 
 # Moves the branch while a commit, which has already read it, waits for the lock on the store.
 CONCURRENT_COMMIT = """
-import fcntl, os, re, sys
+import fcntl, os, sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 import oracle
@@ -70,10 +96,12 @@ commit(b"22")
 branch = Path(store, "acme/refs/heads/main")
 lock = os.open(f"{store}/acme", os.O_RDONLY)
 fcntl.flock(lock, fcntl.LOCK_EX)
-waiter = re.compile(f"-> FLOCK .*:{os.fstat(lock).st_ino} ")
+def commit_has_opened_the_lock():
+    return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(os.path.realpath(f"{store}/acme")) > 1
+
 with ThreadPoolExecutor() as pool:
     third = pool.submit(commit, b"333")
-    waited = wait_until(lambda: waiter.search(Path("/proc/locks").read_text()))
+    waited = wait_until(commit_has_opened_the_lock)
     branch.write_text(first)
     os.close(lock)
 assert waited, f"the commit did not wait for the lock: {third.exception()!r}"

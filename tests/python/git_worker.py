@@ -1,6 +1,6 @@
 """Runs git_* calls on the module in PYTHONPATH and prints their results as JSON.
 
-Arguments: the directory of the files, the directory of the store, and a mode. Mode "all" creates and restores a history
+Arguments: the directory of the files, the section `git` as JSON, and a mode. Mode "all" creates and restores a history
 and then reads it; mode "read" only reads it.
 """
 
@@ -8,27 +8,13 @@ import json
 import os
 import sys
 
-import oracle
+import git_client
+from git_client import AUTHOR, MAIN
 
-oracle.stand_in_for_openviking()
-
-
-class GitRestoreWritebackPartialError(Exception):
-    """Stub of OpenViking's class, which the module constructs with a message and a dict."""
-
-
-pyagfs = sys.modules["openviking.pyagfs"]
-pyagfs.GitRestoreWritebackPartialError = GitRestoreWritebackPartialError
-sys.modules["openviking.pyagfs.exceptions"] = pyagfs
-import ragfs_python  # noqa: E402
-
-root, store, mode = sys.argv[1:]
-client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": {
-    "enabled": True, "backend": "local", "default_branch": "main", "author_name": "A", "author_email": "a@b",
-    "local": {"base_dir": store}}})
-client.mount("localfs", "/local", {"local_dir": root})
+root, git, mode = sys.argv[1:]
+client = git_client.open_client(json.loads(git), root)
 ACME = {"account_id": "acme"}
-AUTHOR = {"account": "acme", "branch": "main", "author_name": "N", "author_email": "n@e"}
+BAD_PATHS = ("", "/a", "a/", "a//b", "a/./b", "a/../b", "a\\b", "a\nb")
 results = []
 
 
@@ -42,7 +28,7 @@ def record(name: str, **arguments):
 
 
 def put(path: str, data: bytes = b"x") -> None:
-    client.write(f"/local/acme/{path}", data, ctx=ACME)
+    git_client.put(client, path, data)
 
 
 def commit(message: str, **extra) -> str:
@@ -60,10 +46,14 @@ def make_history() -> None:
     commit("part", paths=["a", "none"])
     second = commit("all")
     commit("branch", branch="side/one")
-    for paths in (["/a"], ["a/../b"], [""], "a", [1]):
+    commit("\n\nodd message\n", branch="side/one.lock", author_name=" N Jr. ", author_email="")
+    commit("beside a branch that looks like its lock", branch="side/two.lock")
+    commit("part of a new branch", branch="side/two", paths=["a/b", "a/b/g.md", "a.b"])
+    for paths in (*([path] for path in BAD_PATHS), "a", [1], [], ["a.b/c"], ["temp/t"], ["x" * 300]):
         record("git_commit", **AUTHOR, message="m", paths=paths)
     for invalid in ({"account": "../x"}, {"account": "_x"}, {"account": ""}, {"branch": "a b"}, {"branch": "a..b"},
-                  {"branch": ""}, {"account": 5}, {"author_name": "<"}, {"account": "nobody"}):
+                  {"branch": ""}, {"account": 5}, {"author_name": "<"}, {"account": "nobody"},
+                  {"account": "."}, {"account": "a@b@c"}, {"account": "\udc80"}, {"branch": "a/"}):
         record("git_commit", **{**AUTHOR, "message": "wrong", "branch": "w", **invalid})
     record("git_commit", account="acme")
     record("git_restore", **AUTHOR, source_commit=first, dry_run=True)
@@ -72,8 +62,12 @@ def make_history() -> None:
     record("git_restore", **AUTHOR, source_commit=first, message="back")
     record("git_restore", **AUTHOR, source_commit=first)
     for invalid in ({"source_commit": "0" * 40}, {"source_commit": "none"}, {"project_dir": "none"},
-                  {"project_dir": "/a"}, {"branch": "none"}, {"dry_run": 1}):
+                  {"project_dir": "/a"}, {"branch": "none"}, {"dry_run": 1}, {"project_dir": "a.b"},
+                  {"project_dir": "a\\b"}, {"source_commit": ""}, {"ctx": 1}, {"branch": "refs/heads/main"}):
         record("git_restore", **{**AUTHOR, "source_commit": first, **invalid})
+    put("new\nline")
+    record("git_commit", **AUTHOR, message="m")
+    client.rm("/local/acme/new\nline", ctx=ACME)
     os.makedirs(f"{root}/acme/new/n/in_the_way")
     record("git_restore", **AUTHOR, source_commit=second)
 
@@ -86,12 +80,23 @@ history = record("git_log", account="acme", branch="main", limit=50)
 for entry in history:
     record("git_show", account="acme", target_ref=entry["oid"])
     record("git_diff_paths", account="acme", base=entry["oid"], head="main", paths=["a", "u", "a/b"])
-for path in ("a/f.md", "a", "none", "/a", ""):
+for path in ("a/f.md", "a", "none", "a.b/c", *BAD_PATHS):
     record("git_show", account="acme", target_ref="main", path=path)
 record("git_show", account="acme", target_ref="main", path="a/f.md", max_blob_bytes=1)
 record("git_diff_paths", account="acme", head="main", paths=["a"])
-for paths in (["a/f.md"], ["a"], ["u"]):
-    record("git_log", account="acme", branch="main", paths=paths)
-for reference in ("none", "abc", "refs/heads/main", "0" * 40, "main~1"):
+many = [f"p{i}" for i in range(33)]
+for paths in (["a/f.md"], ["a"], ["u"], ["a.b/c"], many, many[1:] * 2, [*many, "/a"],
+              ["x/" * 63 + "x"], ["x/" * 64 + "x"]):
+    record("git_log", **MAIN, paths=paths)
+for limit in (0, 1, True, -1, 2**63, 2**64, "1", None):
+    record("git_log", **MAIN, limit=limit)
+    record("git_log", **MAIN, limit=limit, paths=["a"])
+for reference in ("none", "abc", "abcd", "refs/heads/main", "refs/tags/none", "0" * 40, "0" * 41, "main~1", "",
+                  "side/one", "side/one.lock", "side/two", "side/two.lock", history[1]["oid"], history[1]["tree"]):
     record("git_show", account="acme", target_ref=reference)
+    record("git_log", account="acme", branch=reference, limit=2)
+    record("git_diff_paths", account="acme", head=reference, paths=["a", "a.b"])
+for name in ("git_commit", "git_restore", "git_show", "git_log", "git_diff_paths"):
+    record(name)
+    record(name, account="acme")
 print(json.dumps(results))

@@ -196,7 +196,9 @@ def test_python_warns_once_about_each_ignored_option():
 client(unknown_section={'a': 1}, log={'level': 'WARNING', 'rotation': True})
 client(cache={'enabled': False, 'redis': {'db': 1}, 'bypass_prefixes': ['/a']})
 client(cache={'enabled': True, 'redis': {'master_name': 'm'}})
-client(git={'enabled': True, 'backend': 's3', 's3': {}})
+client(git={'enabled': True, 'backend': 's3',
+            's3': {'bucket': 'tree', 'region': 'r', 'access_key': 'a', 'secret_key': 'b', 'use_ssl': False}})
+ragfs_python.RAGFSBindingClient(config={'service_name': 's', 'git': {}}, git_config_path='/dev/null')
 c = client(git={'enabled': True, 'local': {'base_dir': '/none'}, 'author_name': 'me'})
 c.mount('queuefs', '/q', {'db_path': '/none/q.db'})
 c.mount('sqlfs', '/s', {'cache_max_size': 5, 'host': 'h'})
@@ -208,8 +210,8 @@ for _ in range(2):
 """)
     assert result.returncode == 0, result.stderr
     for name in ("unknown_section", "log.rotation", "cache.redis has", "cache.bypass_prefixes", "redis.master_name",
-                 "git.backend s3", "git.author_name", "option db_path", "option cache_max_size", "option host",
-                 "max_retries", "ctx['acount_id']", "ctx['bypass_cache']", "sort_order"):
+                 "git.s3.use_ssl", "git.author_name", "option db_path", "option cache_max_size", "option host",
+                 "git_config_path", "max_retries", "ctx['acount_id']", "ctx['bypass_cache']", "sort_order"):
         assert result.stderr.count(name) == 1, (name, result.stderr)
 
 
@@ -217,7 +219,8 @@ def test_python_rejects_options_that_it_cannot_honour():
     for code, ragfs_config, message in (
         ("client().mount('sqlfs', '/s', {'tls': 'verify'})", "", "'tls' is not supported"),
         ("client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'shards': 2}})", "", "RAGFS_CONFIG"),
-        ("ragfs_python.RAGFSBindingClient(git_config_path='/dev/null')", "", "git_config_path is not supported"),
+        ("client(git={'enabled': True, 'backend': 's3', 's3': {'bucket': 'b', 'region': 'r', 'cas_mode': 'other'}})",
+         "", "unsupported cas_mode"),
         ("client()", EMBEDDED + "      namespace: other\n", "differs from service_name"),
     ):
         result = python(code, ragfs_config=ragfs_config)

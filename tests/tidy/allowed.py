@@ -32,6 +32,7 @@ THROWS = {
 # Sleeps that no pause point or condition variable can replace.
 SLEEPS = {
     "ragfs/backends/local/rewrite_lock.cc": "the kernel has no timed wait for a file lock",
+    "openviking/snapshots/local_git_storage.cc": "the kernel has no timed wait for a file lock",
     "ragfs/backends/local/local_writes.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/encryption/encrypted_file_system.cc": "backoff while another process holds the file's lock",
     "ragfs/locks/leases/lock_file_io.cc": "another process sends no notification when it has finished with a lock file",

@@ -41,6 +41,8 @@ class S3FileSystem final : public FileSystem {
   // Non-fatal problems to show to the operator, one sentence each.
   std::vector<std::string> warnings() const;
   const S3Stats& stats() const { return bucket_.endpoint().stats; }
+  // For data that is addressed by key instead of by path, such as snapshots.
+  const Bucket& bucket() const { return bucket_; }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;

@@ -1,0 +1,66 @@
+// GitStorage: holds the git objects and refs of one account, in a local directory or in S3.
+//
+// Both use upstream's layout (docs/formats.md). Only an object or a ref that is known not to exist is reported as
+// missing. Every other failure is a RuntimeError.
+// Thread-safety: use an object from one thread only. Several objects, also in different processes, may share the data.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "openviking/snapshots/git_objects.h"
+#include "ragfs/base/posix_files.h"
+#include "ragfs/context.h"
+
+namespace ragfs {
+class FileSystem;
+}
+
+namespace ragfs::openviking {
+
+struct LooseObject {
+  Oid oid;
+  std::string stored;  // from encode_loose_object()
+};
+
+class GitStorage {
+ public:
+  virtual ~GitStorage() = default;
+
+  // Returns the objects in the order of `oids`. Errors: AGFSNotFoundError; those of decode_loose_object().
+  virtual ClientResult<std::vector<GitObject>> read_objects(std::span<const Oid> oids, uint64_t max_bytes) = 0;
+  // Replaces a damaged copy of an object.
+  virtual ClientResult<void> write_objects(std::span<const LooseObject> objects) = 0;
+  // Returns the IDs that start with `prefix`, which has at least two digits.
+  virtual ClientResult<std::vector<Oid>> find_objects(const std::string& prefix) = 0;
+
+  // `ref` is a valid full name, such as "refs/heads/main". Returns nothing if the ref does not exist.
+  virtual ClientResult<std::optional<Oid>> read_ref(const std::string& ref) = 0;
+  // Atomically moves or creates `ref`. The written objects are durable before it moves, and the ref is durable before
+  // this returns. Errors: GitConcurrentCommitError if the ref is no longer at `before`.
+  virtual ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) = 0;
+
+ protected:
+  // "objects/AB/CDEF..." for a full or an abbreviated ID.
+  static std::string object_path(std::string_view oid);
+  // Parses the contents of the ref file `where`.
+  static ClientResult<std::optional<Oid>> parse_ref(std::string_view text, std::string_view where);
+
+  static std::unexpected<ClientError> object_not_found(const Oid& oid);
+  static std::unexpected<ClientError> ref_store_error(std::string_view text);
+  static std::unexpected<ClientError> ref_moved(const std::string& ref, const std::optional<Oid>& expected,
+                                                const std::optional<Oid>& actual);
+};
+
+// `directory` need not exist yet.
+std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files = PosixFiles::system());
+// Uses the bucket and the connections of the s3fs backend `s3fs`, which must outlive the result. All keys start with
+// `key_prefix`, which ends with '/'. Defined only if feature::kS3 is built.
+std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const FileSystem& s3fs, std::string key_prefix);
+
+}  // namespace ragfs::openviking

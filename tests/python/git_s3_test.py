@@ -1,0 +1,123 @@
+"""Snapshots in S3: upstream's layout and results, concurrent commits, and failing requests."""
+
+import contextlib
+import http.client
+import http.server
+import threading
+
+import pytest
+
+import git_checks
+from git_checks import MAIN, scenario
+from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
+
+pytestmark = pytest.mark.integration
+
+COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
+
+
+def in_s3(endpoint: str, **settings) -> dict:
+    return {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint, "access_key": KEY,
+                                    "secret_key": SECRET, **settings}}
+
+
+@contextlib.contextmanager
+def proxy(endpoint: str, intercept):
+    """Yields the endpoint of a proxy. `intercept(request, forward)` returns a status, forward(), or None to hang up."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def respond(self):
+            body = self.rfile.read(int(self.headers.get("content-length", 0)))
+
+            def forward():
+                with contextlib.closing(http.client.HTTPConnection(endpoint.removeprefix("http://"))) as server:
+                    server.request(self.command, self.path, body, dict(self.headers))
+                    response = server.getresponse()
+                    return response.status, response.getheaders(), response.read()
+
+            if reply := intercept(self, forward):
+                status, headers, data = (reply, [], b"") if isinstance(reply, int) else reply
+                self.send_response_only(status)
+                for name, value in headers:
+                    if name.lower() != "transfer-encoding":
+                        self.send_header(name, value)
+                self.send_header("Connection", "close")
+                self.end_headers()
+                self.wfile.write(data)
+
+        do_GET = do_HEAD = do_PUT = do_DELETE = respond
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def test_snapshots_are_compatible_with_upstream(upstream_module, minio, tmp_path):
+    git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"), in_s3(minio, prefix=""))
+    files = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": "files", "access_key_id": KEY,
+             "secret_access_key": SECRET}
+    git_checks.check_alternating_commits(upstream_module, in_s3(minio), files)
+
+
+def test_concurrent_commits_are_not_lost(minio, tmp_path):
+    (tmp_path / "root").mkdir()
+    git_checks.check_concurrent_commits(in_s3(minio), tmp_path / "root")
+
+
+def test_races_and_failures_of_requests(minio, tmp_path):
+    root = tmp_path / "root"
+    (root / "acme").mkdir(parents=True)
+
+    def commit(endpoint: str, text: str):
+        (root / "acme/f").write_text(text)
+        return scenario("call", in_s3(endpoint), root, "git_commit", {**COMMIT, "message": text})
+
+    def history() -> list[str]:
+        return [entry["message"] for entry in scenario("call", in_s3(minio), root, "git_log", MAIN)]
+
+    def moves_branch(request) -> bool:
+        return request.command == "PUT" and request.path == "/tree/.ovgit/acme/refs/heads/main"
+
+    for winner in ("creates", "moves"):
+        def overtake(request, forward, winner=winner):
+            if moves_branch(request):
+                commit(minio, winner)
+            return forward()
+
+        with proxy(minio, overtake) as endpoint:
+            assert commit(endpoint, "loses").startswith("GitConcurrentCommitError")
+    assert history() == ["moves", "creates"]
+
+    def lose_response(request, forward):
+        response = forward()
+        return None if moves_branch(request) else response
+
+    with proxy(minio, lose_response) as endpoint:
+        assert commit(endpoint, "unanswered")["result"] == "created"
+    for denied in (("GET", "/refs/"), ("GET", "/objects/"), ("PUT", "/objects/"), ("PUT", "/refs/")):
+        def deny(request, forward, denied=denied):
+            return 403 if request.command == denied[0] and denied[1] in request.path else forward()
+
+        with proxy(minio, deny) as endpoint:
+            error = commit(endpoint, "denied")
+            assert error.startswith("RuntimeError") and "check the credentials" in error, denied
+    assert history() == ["unanswered", "moves", "creates"]
+
+
+def test_settings(minio, tmp_path):
+    def log(git: dict, **env: str) -> str:
+        return scenario("call", git, tmp_path, "git_log", MAIN, **env)
+
+    assert "bucket none does not exist" in log(in_s3(minio, bucket="none"))
+    assert "check the secret access key" in log(in_s3(minio, secret_key="wrong"))
+    assert log(in_s3(minio, cas_mode="other")) == "ValueError: unsupported cas_mode: other"
+    without_keys = in_s3(minio, access_key=None, secret_key=None)
+    assert "ref not found" in log(without_keys, AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
+    requests = []
+    with proxy(minio, lambda request, _: requests.append(request) or 404) as endpoint:
+        log(in_s3(endpoint.replace("127.0.0.1", "localhost"), use_path_style=False, region="eu-west-9"))
+    assert requests[0].headers["host"].startswith("tree.localhost:")
+    assert requests[0].path == "/.ovgit/acme/refs/heads/main" and "/eu-west-9/" in requests[0].headers["authorization"]
