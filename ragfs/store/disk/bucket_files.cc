@@ -23,9 +23,25 @@ int BucketFiles::read_meta(uint32_t id, std::optional<BucketMeta>& meta) {
 void BucketFiles::remove(uint32_t id) {
   int result = io_.unlink(bucket_meta_name(id));
   if (result == 0) result = io_.fsync_directory();
-  if (result < 0 && result != -ENOENT) add_stray(id);
-  io_.unlink(bucket_temporary_name(id));
-  io_.unlink(bucket_data_name(id));
+  const int others = unlink_all_but_meta(id);
+  if (result == 0 || result == -ENOENT) result = others;
+  if (result < 0) keep_as_stray(id, result);
+}
+
+int BucketFiles::unlink_all_but_meta(uint32_t id) {
+  int result = 0;
+  for (const std::string& name : {bucket_temporary_name(id), bucket_data_name(id)}) {
+    if (const int unlinked = io_.unlink(name); unlinked < 0 && unlinked != -ENOENT) result = unlinked;
+  }
+  return result;
+}
+
+void BucketFiles::keep_as_stray(uint32_t id, int result) {
+  add_stray(id);
+  if (result == -ECANCELED) return;  // the disk is fenced
+  store_log(log_,
+            fmt::format("action=disk_bucket_not_removed dir={} bucket={:08x} errno={} - retried by the next purge",
+                        directory_, id, errno_name(-result)));
 }
 
 bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
@@ -37,6 +53,7 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     io_.size_of(name, bytes);
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
+      if (result != -ENOENT && meta_gone) keep_as_stray(id, result);  // otherwise a purge would miss the data file
       continue;
     }
     add_quarantined(name + ".bad", bytes);
@@ -67,6 +84,11 @@ bool BucketFiles::remove_one_quarantined() {
   return true;
 }
 
+bool BucketFiles::has_quarantined() const {
+  const MutexLock lock(mutex_);
+  return !quarantined_.empty();
+}
+
 void BucketFiles::add_stray(uint32_t id) {
   counters_.add(DiskCounter::stray_buckets);
   const MutexLock lock(mutex_);
@@ -84,8 +106,8 @@ int BucketFiles::remove_strays() {
   int result = 0;
   for (const uint32_t id : strays) {
     int unlinked = io_.unlink(bucket_meta_name(id));
-    if (unlinked == 0 || unlinked == -ENOENT) unlinked = io_.unlink(bucket_data_name(id));
-    if (unlinked < 0 && unlinked != -ENOENT) {
+    if (unlinked == 0 || unlinked == -ENOENT) unlinked = unlink_all_but_meta(id);
+    if (unlinked < 0) {
       result = unlinked;
       remaining.push_back(id);
     }

@@ -4,8 +4,9 @@
 // There are two kinds of such files:
 // - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
 //   the first to be deleted when space is needed.
-// - A stray bucket may still have its meta file although it is not in the index, because reading or deleting it failed.
-//   A later run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays.
+// - A stray bucket may still have files although it is not in the index, because reading or deleting it failed. A later
+//   run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays. A purge fails
+//   until they are deleted.
 //
 // Thread-safety: all methods may be called from any thread. No lock is held across a system call.
 #pragma once
@@ -35,7 +36,7 @@ class BucketFiles {
 
   // Returns 0 or a negated errno. `meta` stays empty if the file is damaged or belongs to another bucket or directory.
   int read_meta(uint32_t id, std::optional<BucketMeta>& meta);
-  // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if its meta file may remain.
+  // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if any of them may remain.
   void remove(uint32_t id);
 
   // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name.
@@ -43,21 +44,27 @@ class BucketFiles {
   void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
   // Tries to delete one quarantined file. Returns false if there is none, or if it remains for a later attempt.
   bool remove_one_quarantined();
+  bool has_quarantined() const;
   uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }
 
   void add_stray(uint32_t id);
+  // Like add_stray(), and logs the negated errno `result` of the call that failed.
+  void keep_as_stray(uint32_t id, int result);
   bool has_strays() const { return has_strays_.load(); }
   // Tries to delete all stray buckets. Returns 0, or the negated errno of the last failure.
   int remove_strays();
 
  private:
+  // Returns 0 or a negated errno. A missing file is not an error.
+  int unlink_all_but_meta(uint32_t id);
+
   const std::string directory_;
   const Hash128 store_;
   const StoreLog log_;
   DiskIo& io_;
   DiskCounters& counters_;
 
-  Mutex mutex_;
+  mutable Mutex mutex_;
   std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);  // name, counted bytes
   std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
   std::atomic<uint64_t> quarantined_bytes_{0};

@@ -16,6 +16,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/store/disk/bucket_format.h"
+#include "ragfs/store/disk/disk_counters.h"
 #include "ragfs/store/disk/disk_io.h"
 #include "ragfs/store/index/disk_index.h"
 
@@ -37,7 +38,8 @@ struct Bucket {
 
 class BucketSet {
  public:
-  BucketSet(DiskIo& io, size_t max_open) : io_(io), max_open_(max_open) {}
+  BucketSet(DiskIo& io, DiskCounters& counters, size_t max_open, bool direct)
+      : io_(io), counters_(counters), max_open_(max_open), direct_(direct) {}
 
   void add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation);
   // Sets `open_fd` to the cached descriptor, if there is one.
@@ -56,8 +58,10 @@ class BucketSet {
   // The minimum over all buckets, or UINT64_MAX if there are none.
   uint64_t oldest_generation() const;
   bool direct() const { return direct_.load(std::memory_order_relaxed); }  // true if data files use O_DIRECT
-  // Switches to buffered I/O permanently.
-  void disable_direct() { direct_.store(false, std::memory_order_relaxed); }
+  // Switches to buffered I/O permanently, and counts the switch.
+  void disable_direct() {
+    if (direct_.exchange(false, std::memory_order_relaxed)) counters_.add(DiskCounter::direct_fallbacks);
+  }
 
  private:
   struct Slot {
@@ -65,8 +69,9 @@ class BucketSet {
     std::shared_ptr<OwnedFd> fd;
   };
   DiskIo& io_;
+  DiskCounters& counters_;
   const size_t max_open_;
-  std::atomic<bool> direct_{true};
+  std::atomic<bool> direct_;
   mutable Mutex mutex_;
   std::map<uint32_t, Slot> buckets_ RAGFS_GUARDED_BY(mutex_);
   uint64_t bytes_ RAGFS_GUARDED_BY(mutex_) = 0;

@@ -61,7 +61,6 @@ int BucketWriter::open_data(const std::string& name, OwnedFd& fd) {
   int result = io_.open(name, flags | (buckets_.direct() ? O_DIRECT : 0), fd);
   if (result == -EINVAL && buckets_.direct()) {
     buckets_.disable_direct();
-    counters_.add(DiskCounter::direct_fallbacks);
     // No O_EXCL: some file systems create the file before they reject O_DIRECT.
     result = io_.open(name, O_WRONLY | O_CREAT | O_TRUNC, fd);
   }

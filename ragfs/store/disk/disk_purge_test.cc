@@ -124,6 +124,67 @@ TEST_F(DiskPurge, FailsWhileADataFileCannotBeUnlinked) {
   EXPECT_FALSE(on_disk("their secret"));
 }
 
+// Each test below leaves a file outside the index that cannot be deleted at first.
+class DiskPurgeLeftover : public DiskPurge {
+ protected:
+  void fail_unlinks_of(const std::string& suffix) {
+    files_.add(FaultyFiles::Fault("unlinkat", EACCES).on(suffix).times(-1));
+  }
+  void expect_failure_until_it_is_deleted() {
+    ASSERT_TRUE(on_disk("their secret"));
+    EXPECT_FALSE(purge());
+    files_.clear();
+    EXPECT_TRUE(purge());
+    EXPECT_FALSE(on_disk("their secret"));
+  }
+};
+
+TEST_F(DiskPurgeLeftover, DataFileOfAFailedWrite) {
+  start();
+  fail_unlinks_of(".data");
+  files_.add(FaultyFiles::Fault("renameat2", EACCES).on(".meta"));
+  ASSERT_FALSE(write({record("file:t:a:1", "their secret")}));
+  EXPECT_TRUE(logged("action=disk_bucket_not_removed"));
+  expect_failure_until_it_is_deleted();
+}
+
+TEST_F(DiskPurgeLeftover, DataFileWhoseRecordsWereErasedDuringTheWrite) {
+  start();
+  fail_unlinks_of(".data");
+  const std::vector<DiskRecord> records = {record("file:t:a:1", "their secret")};
+  ASSERT_EQ(tier_->write(records, [](const DiskRecord&) { return false; }).value(), 0U);
+  expect_failure_until_it_is_deleted();
+}
+
+TEST_F(DiskPurgeLeftover, OrphansFoundAtStartup) {
+  start();
+  for (const std::string suffix : {".data", ".tmp"}) {
+    std::ofstream(directory_ + "/00000007" + suffix) << "their secret";
+    fail_unlinks_of("7" + suffix);
+    restart();
+    expect_failure_until_it_is_deleted();
+  }
+}
+
+TEST_F(DiskPurgeLeftover, DataFileThatCouldNotBeQuarantined) {
+  start();
+  ASSERT_TRUE(write({record("file:t:a:1", "their secret")}));
+  std::ofstream(only_file(".meta")) << "damaged";
+  files_.add(FaultyFiles::Fault("renameat2", EACCES).on(".data.bad"));
+  fail_unlinks_of(".data");
+  restart();
+  expect_failure_until_it_is_deleted();
+}
+
+TEST_F(DiskPurgeLeftover, QuarantinedFileOfUnknownSize) {
+  start();
+  std::ofstream(directory_ + "/00000007.data.bad") << "their secret";
+  files_.add(FaultyFiles::Fault("fstatat", EACCES).on(".bad"));
+  fail_unlinks_of(".bad");
+  restart();
+  expect_failure_until_it_is_deleted();
+}
+
 TEST_F(DiskPurge, IgnoresAQuarantinedFileThatWasMovedAway) {
   start();
   std::ofstream(directory_ + "/00000007.data.bad") << "their secret";

@@ -125,7 +125,6 @@ void DiskReader::read_blocking(Request& request) {
   if (request.result != -EINVAL || !buckets_.direct()) return;
   // Some file systems accept O_DIRECT in open() and reject it only in the read.
   buckets_.disable_direct();
-  counters_.add(DiskCounter::direct_fallbacks);
   OwnedFd buffered;
   request.result = io_.open(name, O_RDONLY, buffered);
   if (request.result == 0) {

@@ -55,7 +55,9 @@ Result<uint32_t> DiskRecovery::scan_directory() {
       if (id) next_id = std::max(next_id, *id + 1);
     }
     if (temporary || (data && !with_meta.contains(*data))) {
-      if (io_.unlink(name) == 0) counters_.add(DiskCounter::orphans_removed);
+      const int result = io_.unlink(name);
+      if (result == 0) counters_.add(DiskCounter::orphans_removed);
+      if (result < 0 && result != -ENOENT) files_.keep_as_stray(temporary ? *temporary : *data, result);
     } else if (name.ends_with(".bad")) {
       uint64_t bytes = 0;
       io_.size_of(name, bytes);

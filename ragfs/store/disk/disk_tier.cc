@@ -28,7 +28,7 @@ DiskTier::DiskTier(DiskTierConfig config, DiskTierEvents events, PosixFiles& fil
                      .on_fence = events_.on_fence}),
       status_(fence_),
       io_(files, fence_, watch_, *config_.clock),
-      buckets_(io_, config_.max_open_files),
+      buckets_(io_, counters_, config_.max_open_files, config_.direct_io),
       prober_(config_, events_.log, io_, fence_, status_, counters_, buckets_) {}
 
 Result<void> DiskTier::start() {
@@ -42,7 +42,6 @@ Result<void> DiskTier::start() {
   }
   // start_number counts the runs in this directory, so new generations are higher than all that are on disk.
   index_->begin_run(directory_.owner().start_number);
-  if (!config_.direct_io) buckets_.disable_direct();
   const Hash128& store_id = directory_.owner().store;
   tombstones_ = std::make_unique<TombstoneLog>(io_, store_id);
   files_ = std::make_unique<BucketFiles>(config_.directory, store_id, events_.log, io_, counters_);

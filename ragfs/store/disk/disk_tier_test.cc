@@ -426,6 +426,14 @@ TEST_F(CaseB23, RejectedDirectIoFallsBackOnceWithoutFencing) {
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
+TEST_F(CaseB23, FallbackWhileOpeningForAReadIsCounted) {
+  start();
+  ASSERT_TRUE(write({record("a", "1")}).has_value());
+  files_.add(Fault("openat", EINVAL).on(".data"));
+  EXPECT_EQ(read("a"), "1");
+  EXPECT_EQ(tier_->count(DiskCounter::direct_fallbacks), 1u);
+}
+
 TEST_F(CaseD07, HungReadTimesOutAndSuspendsTheDirectory) {
   DiskTierConfig options = config();
   options.hang_timeout_ms = 1;

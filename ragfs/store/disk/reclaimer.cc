@@ -174,17 +174,10 @@ bool Reclaimer::evict_oldest() {
 // therefore finds it in the index and logs a tombstone. A data file alone is never recovered, but a purge must
 // not succeed while it remains, so it too makes the bucket a stray.
 void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
-  const auto keep_as_stray = [&](int error) {
-    files_.add_stray(bucket.id);
-    if (status_.usable()) {
-      store_log(events_.log, fmt::format("action=disk_evict_failed dir={} bucket={:08x} errno={}", config_.directory,
-                                         bucket.id, errno_name(-error)));
-    }
-  };
   int result = io_.unlink(bucket_meta_name(bucket.id));
   if (result == -ENOENT) result = 0;
   if (result == 0) result = io_.fsync_directory();
-  if (result < 0) keep_as_stray(result);
+  if (result < 0) files_.keep_as_stray(bucket.id, result);
   RAGFS_PAUSE_POINT("disk.evict_unlink");
   uint64_t dropped = 0;
   if (meta != nullptr) {
@@ -193,7 +186,7 @@ void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
   counters_.add(DiskCounter::records_evicted, dropped);
   if (result == 0) {
     result = io_.unlink(bucket_data_name(bucket.id));
-    if (result < 0 && result != -ENOENT) keep_as_stray(result);
+    if (result < 0 && result != -ENOENT) files_.keep_as_stray(bucket.id, result);
   }
   buckets_.remove(bucket.id);
   counters_.add(DiskCounter::buckets_evicted);
@@ -243,7 +236,7 @@ Result<uint64_t> Reclaimer::purge(std::span<const std::string> prefixes, Deadlin
   while (files_.remove_one_quarantined()) {
   }
   if (files_.has_strays()) remove_strays();
-  if (files_.has_strays() || files_.quarantined_bytes() > 0) {
+  if (files_.has_strays() || files_.has_quarantined() || files_.quarantined_bytes() > 0) {
     return fail(ErrorCode::io, fmt::format("{}: files cannot be removed; see the log", config_.directory));
   }
   return purged;
