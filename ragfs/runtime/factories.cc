@@ -113,6 +113,7 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
   config.shards = static_cast<uint32_t>(cache.embedded.shards);
   config.account_share_percent = static_cast<uint32_t>(cache.embedded.account_share_percent);
   config.disk = disk_config(cache.embedded.disk);
+  if (config.disk) config.disk->state_dir = cache.state_dir;
   config.log = [log](std::string_view line) {
     if (log != nullptr) {
       log->write(LogLevel::warn, line);

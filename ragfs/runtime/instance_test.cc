@@ -327,8 +327,10 @@ TEST_F(InstanceTest, MetricsReportCacheDiskState) {
   EXPECT_EQ(value("ragfs_store_disk_check_ns_total"), 0);
   std::ofstream(disk + "/DRAIN").close();
   const Deadline deadline = Deadline::in_ms(20'000);
-  while (value(fenced) != 1 && !deadline.expired()) std::this_thread::yield();
-  EXPECT_EQ(value(fenced), 1);
+  const std::string drained = "ragfs_store_disk_drained{dir=\"" + disk + "\"}";
+  while (value(drained) != 1 && !deadline.expired()) std::this_thread::yield();
+  EXPECT_EQ(value(drained), 1);
+  EXPECT_EQ(value(fenced), 0) << "a drain is not a failure";
   opened_ = nullptr;
   std::filesystem::remove_all(name);
 }

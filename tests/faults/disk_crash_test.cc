@@ -62,7 +62,8 @@ class TierRun {
                                            .max_tombstones = max_tombstones}},
                                 .admit_all = true,
                                 .promote_hits = 2,
-                                .flush_ms = 2},
+                                .flush_ms = 2,
+                                .removal_wait_ms = 10'000},  // a late tombstone may be lost, as documented
                                {})
                   .value();
     memory_ =

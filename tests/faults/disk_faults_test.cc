@@ -152,6 +152,21 @@ TEST_F(DiskFaults, BadBlocksCauseMissesButNoFence) {
   EXPECT_FALSE(tier().fence().fenced());
 }
 
+// Each of these puts needs a tombstone, which cannot be written. The disk is not suspended within the test.
+TEST_F(DiskFaults, OverwritesDoNotWaitForAFrozenFileSystem) {
+  NEEDS_DISK({});
+  start(config(), PosixFiles::system());
+  put_many("k");
+  ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
+  ASSERT_TRUE(disk_->freeze());
+  const Deadline deadline = Deadline::in_ms(2'000);
+  put_many("k", 700);
+  EXPECT_FALSE(deadline.expired()) << "even 5 ms for each put would take longer";
+  EXPECT_GT(tier().tombstones().pending(), 600U);
+  ASSERT_TRUE(disk_->thaw());
+  EXPECT_TRUE(wait_until([&] { return tier().tombstones().pending() == 0; }));
+}
+
 // Only the writer blocks on a frozen file system.
 TEST_F(DiskFaults, FrozenFileSystemIsSuspendedUntilThawed) {
   NEEDS_DISK({});

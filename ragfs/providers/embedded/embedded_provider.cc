@@ -194,6 +194,22 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   return erased;
 }
 
+std::vector<ProviderDisk> EmbeddedProvider::disks() const {
+  return second_ == nullptr ? std::vector<ProviderDisk>() : second_->disks().describe();
+}
+
+Result<void> EmbeddedProvider::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  if (closed_.load(std::memory_order_relaxed)) return closed();
+  if (second_ == nullptr) return CacheProvider::drain_disk(directory, grace_ms, deadline);
+  return second_->disks().drain(directory, grace_ms, deadline);
+}
+
+Result<void> EmbeddedProvider::attach_disk(std::string_view directory, Deadline deadline) {
+  if (closed_.load(std::memory_order_relaxed)) return closed();
+  if (second_ == nullptr) return CacheProvider::attach_disk(directory, deadline);
+  return second_->disks().attach(directory, deadline);
+}
+
 Result<void> EmbeddedProvider::health(Deadline /*deadline*/) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
   return {};

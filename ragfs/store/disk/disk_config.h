@@ -32,6 +32,7 @@ struct DiskTierConfig {
   uint32_t max_open_files = 4'096;                // cached descriptors of data files
   bool io_uring = true;                           // read with io_uring if the kernel supports it
   bool direct_io = true;                          // use O_DIRECT if the file system supports it
+  bool attach = false;                            // probe the disk, discard its objects and remove the DRAIN file
   const Clock* clock = &Clock::system();          // must outlive the tier
 
   // Errors: config; the message names the field, its value and the allowed range.

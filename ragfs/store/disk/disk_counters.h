@@ -20,7 +20,7 @@ enum class DiskCounter : uint8_t {
   read_errors,      // a system call failed
   short_reads,
   read_timeouts,
-  reads_shed,     // the read queue was full
+  reads_shed,     // the read queue was full, or the disk was stalled (read_progress.h)
   reads_skipped,  // the tier was fenced, suspended or closed
   buckets_written,
   records_written,

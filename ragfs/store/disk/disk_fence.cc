@@ -63,9 +63,12 @@ void DiskFence::fence(std::string_view reason, DiskOp op, int sys_errno) {
     fenced_.store(true, std::memory_order_release);
     changed_.notify_all();
   }
-  store_log(config_.log, fmt::format("action=disk_fenced dir={} reason={} op={} errno={} - this directory is out of "
-                                     "service; serving from memory. Replace or repair the disk, then restart.",
-                                     config_.directory, reason, disk_op_name(op), errno_name(sys_errno)));
+  if (reason != FenceReason::kDrained) {
+    store_log(config_.log,
+              fmt::format("action=disk_fenced dir={} reason={} op={} errno={} - this directory is out of service; "
+                          "serving from memory. Replace or repair the disk, then run `ragfs disk attach` or restart.",
+                          config_.directory, reason, disk_op_name(op), errno_name(sys_errno)));
+  }
   if (config_.on_fence) config_.on_fence();
 }
 
@@ -164,11 +167,14 @@ bool DiskFence::wait_idle(Deadline deadline) {
   return true;
 }
 
-void DiskFence::release_handle() {
-  if (!fence_rule(FenceRule::kHandleClosed)) return;
+bool DiskFence::release_handle() {
+  if (!fence_rule(FenceRule::kHandleClosed)) return false;
+  OwnedFd handle;  // closed after the lock is released
   const MutexLock lock(mutex_);
   // A running check uses the descriptor. In that case the next DiskShard::tick() retries.
-  if (fenced() && !checking_) handle_.close();
+  if (!fenced() || checking_) return false;
+  handle = std::move(handle_);
+  return true;
 }
 
 FenceReason DiskFence::reason() const {

@@ -1,4 +1,4 @@
-// DiskFence: decides from I/O errors whether a disk has failed. A fenced directory is out of service until a restart.
+// DiskFence: decides from I/O errors whether a disk has failed. A fence is final for this object.
 //
 // Every failed system call is passed to report(), which makes no system call and does not wait for a check. Depending
 // on errno_class(), an error is ignored, fences immediately, or triggers a check.
@@ -44,7 +44,9 @@ inline void store_log(const StoreLog& log, std::string_view line) {
 }
 
 struct FenceReason {
-  std::string reason;  // for example "errno", "check" or "drained"; empty if not fenced
+  static constexpr std::string_view kDrained = "drained";  // not a failure, so it is not logged as a fence
+
+  std::string reason;  // for example "errno", "check" or kDrained; empty if not fenced
   DiskOp op = DiskOp::open;
   int sys_errno = 0;
 };
@@ -85,8 +87,9 @@ class DiskFence {
   int64_t check_began_ns() const noexcept { return check_began_ns_.load(std::memory_order_relaxed); }
   // Waits until no check is running or due, ignoring a deferred syncfs. Returns false on timeout.
   bool wait_idle(Deadline deadline);
-  // After a fence, closes the directory descriptor so that the file system can be unmounted.
-  void release_handle();
+  // After a fence, closes the directory descriptor so that the file system can be unmounted. Returns false if
+  // it stays open because a check is running.
+  bool release_handle();
 
   FenceReason reason() const;
   FenceStats stats() const;

@@ -28,10 +28,12 @@ class DiskIo {
       : files_(files), fence_(fence), watch_(watch), clock_(clock) {}
 
   int open_directory(const std::string& path);
-  // After a fence, closes the directory descriptor. Does nothing while calls are in flight; the caller retries later.
-  void close_directory() {
+  // After a fence, closes the directory descriptor. Returns false while calls are in flight; the caller retries later.
+  bool close_directory() {
     // fetch_add(0), unlike a load, synchronizes with later increments. A call that starts later thus sees the fence.
-    if (in_flight_.fetch_add(0) == 0) directory_.close();
+    if (in_flight_.fetch_add(0) != 0) return false;
+    directory_.close();
+    return true;
   }
 
   int open(const std::string& name, int flags, OwnedFd& fd);

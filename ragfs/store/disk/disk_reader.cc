@@ -33,7 +33,8 @@ struct DiskReader::Request {
   const std::shared_ptr<Bucket> bucket;
   const uint64_t start;  // file offset of the record's first block
   AlignedBuffer buffer;
-  ssize_t result = 0;  // bytes read, or a negated errno
+  ssize_t result = 0;                           // bytes read, or a negated errno
+  std::optional<ReadProgress::Read> in_flight;  // empty for a read from the page cache
 };
 
 DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
@@ -46,6 +47,7 @@ DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatu
       buckets_(buckets),
       prober_(prober),
       reclaimer_(reclaimer),
+      progress_(clock_, config.read_threads),
       rings_(config.io_uring && io.is_kernel() ? RingPool::open(config.read_threads) : nullptr),
       pool_(config.read_threads, config.read_queue) {}
 
@@ -77,7 +79,9 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
     if (cached.result >= 0) return validate(cached, key);
     bucket = cached.bucket;
   }
+  if (stalled()) return miss(DiskCounter::reads_shed);
   const auto request = std::make_shared<Request>(*entry, std::move(bucket));
+  request->in_flight.emplace(progress_);
   switch (submit(request, fd, deadline)) {
     case ReadPool::Outcome::done: break;
     case ReadPool::Outcome::timed_out: return miss(DiskCounter::read_timeouts);
@@ -87,11 +91,20 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   return validate(*request, key);
 }
 
+bool DiskReader::stalled() {
+  if (!progress_.stalled()) return false;
+  reap();  // a ring read whose caller timed out may have completed
+  return progress_.stalled();
+}
+
 // Uses io_uring only if the file is already open, because open() can block. The pool repeats a ring read that was
 // short, interrupted, or rejected because of O_DIRECT.
 ReadPool::Outcome DiskReader::submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                                      Deadline deadline) {
-  const auto read_in_pool = [&] { return pool_.run([this, request] { read_blocking(*request); }, deadline); };
+  const auto read_in_pool = [&] {
+    const auto give_up = [this] { return progress_.saturated() && stalled(); };
+    return pool_.run([this, request] { read_blocking(*request); }, deadline, give_up);
+  };
   if (rings_ == nullptr || fd == nullptr) return read_in_pool();
   RAGFS_PAUSE_POINT("disk.read");
   const uint64_t bytes = request->bytes();

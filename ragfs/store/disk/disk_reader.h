@@ -2,7 +2,7 @@
 //
 // It uses the first method that applies: a non-blocking read from the page cache (buffered I/O only), io_uring on the
 // caller's thread, or the thread pool. With each of them the caller returns at its deadline even if the disk hangs.
-// Every failure is a miss.
+// At most `read_threads` callers wait for a stalled disk (read_progress.h). Every failure is a miss.
 //
 // Thread-safety: stop() is called once; all other methods may be called from any thread.
 #pragma once
@@ -14,6 +14,7 @@
 
 #include "ragfs/bytes.h"
 #include "ragfs/store/disk/read_pool.h"
+#include "ragfs/store/disk/read_progress.h"
 #include "ragfs/store/disk/reclaimer.h"
 #include "ragfs/store/disk/ring_pool.h"
 
@@ -44,6 +45,7 @@ class DiskReader {
 
   ReadPool::Outcome submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                            Deadline deadline);
+  bool stalled();
   void read_blocking(Request& request);
   std::optional<DiskHit> validate(Request& request, std::string_view key);
   bool is_expired(int64_t expires_at_ms) const;
@@ -59,6 +61,7 @@ class DiskReader {
   DiskProber& prober_;
   Reclaimer& reclaimer_;
 
+  ReadProgress progress_;                  // must outlive the requests in rings_ and pool_
   const std::unique_ptr<RingPool> rings_;  // nullptr without io_uring
   ReadPool pool_;
 };

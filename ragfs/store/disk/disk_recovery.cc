@@ -68,22 +68,21 @@ Result<uint32_t> DiskRecovery::scan_directory() {
   return next_id;
 }
 
-// An unclean shutdown may have been caused by a disk failure, so the disk must then pass a write and read-back test.
+// An attach or an unclean shutdown may follow a disk failure, so the disk must then pass a write and read-back test.
 Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
   Result<void> begun = directory.begin_run(io_);
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
-  if (!begun || directory.was_clean()) return begun;
+  if (!begun || (directory.was_clean() && !config_.attach)) return begun;
   const int probed = prober.probe();
   if (errno_class(-probed) == ErrnoClass::ignore) return {};  // passed, or an error such as ENOSPC
   return fail(ErrorCode::io,
-              fmt::format("{}: the disk failed a write and read-back test after an unclean shutdown ({}); "
-                          "repair or replace the disk",
-                          config_.directory, errno_name(-probed)),
+              fmt::format("{}: the disk failed a write and read-back test{} ({}); repair or replace the disk",
+                          config_.directory, config_.attach ? "" : " after an unclean shutdown", errno_name(-probed)),
               -probed);
 }
 
 Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
-  auto loaded = tombstones.load();
+  Result<TombstoneLog::Loaded> loaded = config_.attach ? TombstoneLog::Loaded() : tombstones.load();
   if (!loaded) return std::unexpected(loaded.error());
   if (loaded->damaged || (loaded->missing && !bucket_ids_.empty())) {
     // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
@@ -143,6 +142,7 @@ void DiskRecovery::run() {
 
 void DiskRecovery::recover_bucket(uint32_t id) {
   RAGFS_PAUSE_POINT("disk.recover");
+  if (config_.attach) return files_.remove(id);
   std::optional<BucketMeta> meta;
   const int result = files_.read_meta(id, meta);
   uint64_t data_bytes = 0;

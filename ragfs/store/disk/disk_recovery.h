@@ -5,6 +5,8 @@
 // serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is left unchanged,
 // because the error may be transient. It becomes a stray: while one exists, every erase logs a tombstone.
 //
+// With DiskTierConfig::attach, the background thread deletes the buckets instead, because they have missed deletes.
+//
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once
 

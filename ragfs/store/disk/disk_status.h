@@ -16,7 +16,7 @@ enum class DiskState : uint8_t {
   serving,
   recovering,  // serving while existing buckets are still being indexed
   suspended,   // a system call hangs; no new I/O starts until it returns
-  fenced,      // out of service until the process restarts
+  fenced,      // out of service; only a new DiskTier can use the directory again
   closed,
 };
 

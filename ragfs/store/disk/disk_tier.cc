@@ -8,6 +8,20 @@
 #include "ragfs/store/disk/fence_rules.h"
 
 namespace ragfs {
+namespace {
+
+class CallerCount {
+ public:
+  explicit CallerCount(std::atomic<int>& count) : count_(count) { count_.fetch_add(1); }
+  ~CallerCount() { count_.fetch_sub(1); }
+  CallerCount(const CallerCount&) = delete;
+  CallerCount& operator=(const CallerCount&) = delete;
+
+ private:
+  std::atomic<int>& count_;
+};
+
+}  // namespace
 
 Result<std::unique_ptr<DiskTier>> DiskTier::open(DiskTierConfig config, DiskTierEvents events, PosixFiles& files,
                                                  std::shared_ptr<DiskIndex> index) {
@@ -35,12 +49,14 @@ Result<void> DiskTier::start() {
   auto directory = OwnedDirectory::open(io_, config_.directory);
   if (!directory) return std::unexpected(directory.error());
   directory_ = std::move(*directory);
-  if (io_.exists(DiskTierConfig::kDrainName)) {
+  if (config_.attach) {
+    directory_.disown_contents();
+  } else if (has_drain_file()) {
     return fail(ErrorCode::unavailable,
-                fmt::format("{}/{} marks the directory as drained; remove that file and restart to use it again",
+                fmt::format("{}/{} marks the directory as drained; run `ragfs disk attach`, or remove that file and "
+                            "restart",
                             config_.directory, DiskTierConfig::kDrainName));
   }
-  // start_number counts the runs in this directory, so new generations are higher than all that are on disk.
   index_->begin_run(directory_.owner().start_number);
   const Hash128& store_id = directory_.owner().store;
   tombstones_ = std::make_unique<TombstoneLog>(io_, store_id);
@@ -48,6 +64,14 @@ Result<void> DiskTier::start() {
   recovery_ = std::make_unique<DiskRecovery>(config_, events_.log, io_, status_, counters_, *index_, buckets_, *files_);
   const Result<uint32_t> first_bucket_id = recovery_->prepare(directory_, *tombstones_, prober_);
   if (!first_bucket_id) return std::unexpected(first_bucket_id.error());
+  if (config_.attach && has_drain_file()) {
+    int result = io_.unlink(DiskTierConfig::kDrainName);
+    if (result == 0) result = io_.fsync_directory();
+    if (result < 0) {
+      return fail(ErrorCode::io, fmt::format("{}/{} cannot be removed ({})", config_.directory,
+                                             DiskTierConfig::kDrainName, errno_name(-result)));
+    }
+  }
   reclaimer_ = std::make_unique<Reclaimer>(config_, events_, io_, fence_, status_, counters_, *index_, buckets_,
                                            *files_, *tombstones_, prober_);
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
@@ -61,6 +85,11 @@ Result<void> DiskTier::start() {
 DiskTier::~DiskTier() {
   close(Deadline::in_ms(0));
   directory_.release(io_);
+}
+
+std::optional<DiskHit> DiskTier::read(std::string_view key, uint64_t hash, Deadline deadline) {
+  const CallerCount caller(callers_);
+  return reader_->read(key, hash, deadline);
 }
 
 bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
@@ -82,11 +111,18 @@ Result<uint64_t> DiskTier::purge(std::span<const std::string> prefixes, Deadline
   if (!status_.wait_recovered(deadline)) {
     return fail(ErrorCode::timeout, fmt::format("{}: recovery is still running", config_.directory));
   }
+  const CallerCount caller(callers_);
   return reclaimer_->purge(prefixes, deadline);
 }
 
-void DiskTier::drain_if_requested() {
-  if (status_.usable() && io_.exists(DiskTierConfig::kDrainName)) fence_.fence(kDrained, DiskOp::stat, 0);
+bool DiskTier::has_drain_file() { return io_.exists(DiskTierConfig::kDrainName); }
+
+Result<void> DiskTier::create_drain_file() {
+  OwnedFd file;
+  int result = io_.open(DiskTierConfig::kDrainName, O_RDONLY | O_CREAT, file);
+  if (result == 0) result = io_.fsync_directory();
+  if (result == 0) return {};
+  return fail(ErrorCode::io, fmt::format("{} cannot be created ({})", DiskTierConfig::kDrainName, errno_name(-result)));
 }
 
 bool DiskTier::check_for_hangs() {
@@ -110,16 +146,17 @@ bool DiskTier::check_for_hangs() {
   return suspend;
 }
 
-void DiskTier::release() {
+bool DiskTier::release() {
+  // Checked first: a caller that arrives later sees the fence and takes no descriptor.
+  const bool idle = callers_.load() == 0 && reader_->reap() == 0;
   index_->disable();
   index_->free_memory();
   buckets_.clear();
-  // Close the remaining descriptors, so that the operator can unmount the failed disk.
-  if (!fence_rule(FenceRule::kHandleClosed)) return;  // returns only in a test that disables this step
+  if (!fence_rule(FenceRule::kHandleClosed)) return false;  // only a test can disable a rule
   tombstones_->abandon();
   directory_.close();
-  io_.close_directory();
-  fence_.release_handle();
+  const bool directory_closed = io_.close_directory();
+  return fence_.release_handle() && directory_closed && idle;
 }
 
 void DiskTier::close(Deadline deadline) {

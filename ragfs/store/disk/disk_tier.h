@@ -30,8 +30,6 @@ namespace ragfs {
 
 class DiskTier {
  public:
-  static constexpr std::string_view kDrained = "drained";  // the fence reason of a drained directory
-
   // Locks the directory and starts recovery in the background. `index` must be unused.
   // Errors: config, unavailable (drained), and those of OwnedDirectory::open() and DiskRecovery::prepare().
   static Result<std::unique_ptr<DiskTier>> open(DiskTierConfig config, DiskTierEvents events,
@@ -42,9 +40,7 @@ class DiskTier {
   DiskTier& operator=(const DiskTier&) = delete;
 
   // Returns nullopt for a miss, and for every failure.
-  std::optional<DiskHit> read(std::string_view key, uint64_t hash, Deadline deadline) {
-    return reader_->read(key, hash, deadline);
-  }
+  std::optional<DiskHit> read(std::string_view key, uint64_t hash, Deadline deadline);
   // Checks the index only.
   bool contains(uint64_t hash) { return index_->peek(hash).has_value(); }
 
@@ -69,13 +65,16 @@ class DiskTier {
   // Errors: timeout (retry), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
-  // Fences the directory if an operator has created a DRAIN file in it. Blocks if the disk hangs.
-  void drain_if_requested();
+  // True if the directory has a DRAIN file. Blocks if the disk hangs.
+  bool has_drain_file();
+  // Creates the DRAIN file, which keeps later runs from using the directory. Blocks if the disk hangs. Errors: io.
+  Result<void> create_drain_file();
   // Suspends the directory while a system call hangs, and resumes it afterwards. Returns true if it is suspended.
   // SecondTier's control thread calls this periodically.
   bool check_for_hangs();
-  // After a fence: frees the index and closes idle descriptors. Call it repeatedly to close the others.
-  void release();
+  // After a fence: frees the index and closes idle descriptors. Call it repeatedly to close the others. If close()
+  // has returned, the result tells whether all are closed.
+  bool release();
   // Stops all threads. Marks the directory as clean if recovery finished and all tombstones are durable. Idempotent.
   void close(Deadline deadline);
 
@@ -121,6 +120,7 @@ class DiskTier {
   std::unique_ptr<Reclaimer> reclaimer_;
   std::unique_ptr<BucketWriter> writer_;
   std::unique_ptr<DiskReader> reader_;
+  std::atomic<int> callers_{0};  // threads in read() or purge(), which may hold descriptors
   std::atomic<bool> close_called_{false};
 };
 

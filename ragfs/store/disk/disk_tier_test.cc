@@ -46,7 +46,9 @@ TEST_F(DiskTierTest, ReadsBackWrittenRecords) {
 
 // Uses the real system calls instead of FaultyFiles, and therefore io_uring where the kernel supports it.
 TEST_F(DiskTierTest, ReadsBackWrittenRecordsWithIoUring) {
-  tier_ = DiskTier::open(config(), {}).value();
+  DiskTierConfig options = config();
+  options.clock = &clock_;  // so that a slow machine does not look like a stalled disk
+  tier_ = DiskTier::open(options, {}).value();
   std::vector<DiskRecord> records;
   for (int i = 0; i < 200; ++i)
     records.push_back(record(fmt::format("k{}", i), std::string(static_cast<size_t>(i * 20), 'v')));

@@ -66,9 +66,8 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
     }
     const auto owner = decode_owner(bytes);
     if (!owner) {
-      return fail(
-          ErrorCode::invalid_data,
-          fmt::format("{}/OWNER is damaged or has an unsupported version; empty the directory and restart", path));
+      return fail(ErrorCode::invalid_data,
+                  fmt::format("{}/OWNER is damaged or has an unsupported version; empty the directory", path));
     }
     opened.owner_ = *owner;
   } else {
@@ -83,6 +82,11 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   // An unclean shutdown may have lost tombstones. A new incarnation makes the cache begin a new epoch.
   if (!opened.was_clean_) opened.owner_.incarnation = random_id();
   return opened;
+}
+
+void OwnedDirectory::disown_contents() {
+  owner_.store = random_id();
+  owner_.incarnation = random_id();
 }
 
 // Unlocks explicitly: a child that was just forked may not have closed its copy of the descriptor yet.

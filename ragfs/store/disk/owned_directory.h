@@ -26,6 +26,9 @@ class OwnedDirectory {
   // Durably marks the directory as in use. May be retried after an error. Errors: full, read_only, io.
   Result<void> begin_run(DiskIo& io) { return write(io); }
 
+  // Gives the directory new IDs. Once begin_run() has stored them, no run accepts its present buckets and tombstones.
+  void disown_contents();
+
   const OwnerRecord& owner() const { return owner_; }
   // True if the previous run shut down cleanly.
   bool was_clean() const { return was_clean_; }

@@ -10,7 +10,7 @@ ReadPool::ReadPool(size_t threads, size_t max_queued) : max_queued_(max_queued) 
 
 ReadPool::~ReadPool() { stop(); }
 
-ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline) {
+ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline, const std::function<bool()>& give_up) {
   auto queued = std::make_shared<Job>();
   queued->work = std::move(job);
   {
@@ -20,7 +20,10 @@ ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline) {
     queue_.push_back(queued);
     changed_.notify_one();
   }
-  if (!queued->finished.wait_until(deadline)) return Outcome::timed_out;
+  constexpr int64_t kPollMs = 10;
+  while (!queued->finished.wait_until(Deadline::earlier(deadline, Deadline::in_ms(kPollMs)))) {
+    if (deadline.expired() || give_up()) return Outcome::timed_out;
+  }
   return queued->dropped ? Outcome::stopped : Outcome::done;
 }
 

@@ -28,8 +28,9 @@ class ReadPool {
   ReadPool& operator=(const ReadPool&) = delete;
 
   enum class Outcome : uint8_t { done, timed_out, full, stopped };
-  // Runs `job` on a pool thread and waits for it. After `timed_out`, the job may still run.
-  Outcome run(std::function<void()> job, Deadline deadline);
+  // Runs `job` on a pool thread and waits for it. After `timed_out`, the job may still run. `give_up` is
+  // polled while waiting, and the result is `timed_out` once it returns true.
+  Outcome run(std::function<void()> job, Deadline deadline, const std::function<bool()>& give_up);
   // Waits for running jobs and discards queued ones.
   void stop();
 

@@ -71,10 +71,12 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   pending_.push_back(tombstone);
   const uint64_t sequence = ++appended_;
   changed_.notify_all();
-  while (written_ < sequence) {
-    if (!changed_.wait_until(mutex_, deadline) && written_ < sequence) return false;
+  while (written_ < sequence && written_ >= overdue_ && !abandoned_) {
+    if (changed_.wait_until(mutex_, deadline) || written_ >= sequence) continue;
+    overdue_ = sequence;
+    changed_.notify_all();
   }
-  return true;
+  return written_ >= sequence;
 }
 
 void TombstoneLog::request_compaction(uint64_t oldest_generation) {
@@ -91,10 +93,7 @@ void TombstoneLog::run() {
       const MutexLock lock(mutex_);
       while (!stopping_ && !abandoned_ && pending_.empty() && compact_below_ == 0)
         changed_.wait_until(mutex_, Deadline::never());
-      if (abandoned_) {
-        fd_.close();
-        return;
-      }
+      if (abandoned_) break;
       if (stopping_ && pending_.empty()) return;
       batch.swap(pending_);
       compact_below = std::exchange(compact_below_, 0);
@@ -113,6 +112,7 @@ void TombstoneLog::run() {
     if (stopping_) return;
     if (!abandoned_) changed_.wait_until(mutex_, Deadline::in_ms(kRetryMs));
   }
+  fd_.close();  // abandoned
 }
 
 bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {

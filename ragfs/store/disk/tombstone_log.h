@@ -1,8 +1,9 @@
 // TombstoneLog: an append-only log of deletes, so that a restart does not recover deleted or replaced records.
 //
 // append() passes a tombstone to the log's thread and waits for the write() call, so an acknowledged delete survives
-// kill -9. Concurrent appends share one write. The log is synced only when it is rewritten or closed. A failed write is
-// retried and prevents a clean shutdown. Compaction drops the tombstones that no bucket needs any more.
+// kill -9. Concurrent appends share one write. Once an append has timed out, none waits until the log has caught up, so
+// a slow or frozen disk does not delay every delete. The log is synced only when it is rewritten or closed. A failed
+// write is retried and prevents a clean shutdown. Compaction drops the tombstones that no bucket needs any more.
 //
 // Thread-safety: load(), start() and close() by one thread at a time; all other methods from any thread.
 #pragma once
@@ -38,7 +39,7 @@ class TombstoneLog {
   // existing buckets must be quarantined first. Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
-  // Returns true once the tombstone is written. After a timeout it stays pending and is written later.
+  // Returns true once the tombstone is written. Otherwise it stays pending and is written later.
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
   // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);
@@ -65,6 +66,7 @@ class TombstoneLog {
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
   uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;       // tombstones accepted so far
   uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;        // of these, the number written, in order
+  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // the last of these whose append() timed out
   uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -23,31 +23,6 @@ struct OpenState {
   bool abandoned RAGFS_GUARDED_BY(mutex) = false;
 };
 
-// Opens the tier on a detached thread, so that a hung disk cannot block startup. `keep_alive` owns `config` and is held
-// until the thread exits.
-Result<std::unique_ptr<DiskTier>> open_with_timeout(const DiskTierConfig& config, DiskTierEvents events,
-                                                    PosixFiles& files, std::shared_ptr<DiskIndex> index,
-                                                    std::shared_ptr<void> keep_alive) {
-  const auto state = std::make_shared<OpenState>();
-  std::thread([state, &config, events = std::move(events), &files, index = std::move(index),
-               keep_alive = std::move(keep_alive)]() mutable {
-    auto opened = DiskTier::open(config, std::move(events), files, std::move(index));
-    const MutexLock lock(state->mutex);
-    if (state->abandoned) return;  // destroying `opened` closes the tier
-    state->opened = std::move(opened);
-    state->changed.notify_all();
-  }).detach();
-  const Deadline timeout = Deadline::in_ms(std::max(config.hang_timeout_ms, kMinOpenTimeoutMs));
-  const MutexLock lock(state->mutex);
-  while (!state->opened) {
-    if (state->changed.wait_until(state->mutex, timeout) || state->opened) continue;
-    state->abandoned = true;
-    return fail(ErrorCode::timeout,
-                fmt::format("{}: the disk does not respond; check it, then restart", config.directory));
-  }
-  return std::move(*state->opened);
-}
-
 }  // namespace
 
 std::string_view offload_counter_name(OffloadCounter counter) {
@@ -59,27 +34,20 @@ std::string_view offload_counter_name(OffloadCounter counter) {
 }
 
 DiskShard::DiskShard(Config config, std::shared_ptr<Shared> shared)
-    : config_(std::move(config)),
-      path_hash_(hash64(config_.disk.directory)),
-      shared_(std::move(shared)),
-      queue_(config_.queue_bytes, config_.queue_records) {}
+    : config_(std::move(config)), shared_(std::move(shared)), queue_(config_.queue_bytes, config_.queue_records) {}
 
 DiskShard::~DiskShard() {
   if (writer_.joinable()) writer_.detach();  // the writer dropped the last reference and is running this destructor
 }
 
-std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files) {
+std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files,
+                                           Deadline deadline) {
   std::shared_ptr<DiskShard> shard = std::unique_ptr<DiskShard>(new DiskShard(std::move(config), std::move(shared)));
-  // The shard owns the tier, so a raw pointer in the tier's callbacks stays valid.
-  DiskShard* const raw = shard.get();
-  DiskTierEvents events;
-  events.log = shard->shared_->log;
-  events.on_fence = [shared = shard->shared_] { shared->wake_control_thread(); };
-  events.before_reinsert = [raw] { return raw->shared_->changes.now(); };
-  events.reinsert = [raw](DiskRecord record, uint64_t ticket) { raw->offer(std::move(record), ticket); };
-  auto opened = open_with_timeout(shard->config_.disk, std::move(events), files, shard->index_, shard);
+  auto opened = shard->open_disk_on_thread(shard, files, deadline);
   if (!opened) {
-    shard->reason_ = opened.error().text();
+    const Error& error = opened.error();
+    shard->reason_ = error.sys_errno != 0 ? error.text() : error.message;
+    shard->found_drained_ = error.code == ErrorCode::unavailable;
     store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
                                                shard->directory(), shard->reason_));
     return shard;
@@ -88,14 +56,85 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
   shard->writer_ = std::thread([shard] {
     shard->write_loop();
     shard->writer_finished_.set();
+    shard->shared_->wake_control_thread();
   });
   return shard;
 }
 
+// Fails with `unavailable` only if the directory has a DRAIN file.
+Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
+  if (auto mounted = shared_->mounts.check(directory()); !mounted) return fail(ErrorCode::io, mounted.error().message);
+  // The shard owns the tier, so `this` stays valid in the tier's callbacks.
+  DiskTierEvents events;
+  events.log = shared_->log;
+  events.on_fence = [shared = shared_] { shared->wake_control_thread(); };
+  events.before_reinsert = [this] { return shared_->changes.now(); };
+  events.reinsert = [this](DiskRecord record, uint64_t ticket) { offer(std::move(record), ticket); };
+  return DiskTier::open(config_.disk, std::move(events), files, index_);
+}
+
+// The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive until it exits.
+Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
+                                                                 Deadline deadline) {
+  const auto state = std::make_shared<OpenState>();
+  std::thread([state, self = std::move(self), &files] {
+    auto opened = self->open_disk(files);
+    if (!opened) self->released_.set();
+    {
+      const MutexLock lock(state->mutex);
+      if (!state->abandoned) {
+        state->opened = std::move(opened);
+        state->changed.notify_all();
+        return;
+      }
+    }
+    if (opened) opened->reset();  // closes the tier
+    self->released_.set();
+  }).detach();
+  const Deadline timeout =
+      Deadline::earlier(deadline, Deadline::in_ms(std::max(config_.disk.hang_timeout_ms, kMinOpenTimeoutMs)));
+  const MutexLock lock(state->mutex);
+  while (!state->opened) {
+    if (state->changed.wait_until(state->mutex, timeout) || state->opened) continue;
+    state->abandoned = true;
+    return fail(ErrorCode::timeout, fmt::format("{}: the disk does not respond; check it", directory()));
+  }
+  return std::move(*state->opened);
+}
+
 bool DiskShard::usable() const {
-  if (disk_ == nullptr) return false;
+  if (disk_ == nullptr || draining_.load()) return false;
   const DiskState state = disk_->state();
   return state == DiskState::serving || state == DiskState::recovering;
+}
+
+ProviderDisk DiskShard::describe() const {
+  using State = ProviderDisk::State;
+  const auto out_of_service = [&](State state, std::string reason) {
+    return ProviderDisk{.directory = directory(), .state = state, .reason = std::move(reason)};
+  };
+  if (disk_ == nullptr) return out_of_service(found_drained_ ? State::drained : State::absent, reason_);
+  const FenceReason fence = disk_->fence().reason();
+  if (!fence.reason.empty() && fence.reason != FenceReason::kDrained) {
+    return out_of_service(State::fenced, fmt::format("{}: {} failed with {}", fence.reason, disk_op_name(fence.op),
+                                                     errno_name(fence.sys_errno)));
+  }
+  if (released_.is_set()) return out_of_service(State::drained, "taken out of service by an operator");
+  ProviderDisk disk{.directory = directory(),
+                    .state = State::serving,
+                    .reason = "",
+                    .objects = disk_->objects(),
+                    .used_bytes = disk_->used_bytes(),
+                    .capacity_bytes = config_.disk.capacity_bytes};
+  if (draining_.load()) {
+    disk.state = State::draining;
+    disk.reason = fence.reason.empty() ? "being taken out of service by an operator"
+                                       : "taken out of service by an operator; waiting for the disk to respond";
+  } else if (disk_->state() == DiskState::suspended) {
+    disk.state = State::suspended;
+    disk.reason = "the disk does not respond";
+  }
+  return disk;
 }
 
 std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadline deadline) {
@@ -107,7 +146,9 @@ std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadl
     // A read right after eviction shows that the object is hot. Report the maximum hit count so that it is promoted.
     return DiskHit{std::move(waiting->value), waiting->generation, waiting->expires_at_ms, waiting->flags, UINT8_MAX};
   }
-  return disk_->read(key, hash, deadline);
+  std::optional<DiskHit> hit = disk_->read(key, hash, deadline);
+  if (hit && draining_.load()) hit->hits = UINT8_MAX;  // promotion keeps it cached after the drain
+  return hit;
 }
 
 bool DiskShard::should_skip(uint64_t hash, uint64_t bytes) {
@@ -142,8 +183,9 @@ OffloadQueue::Offer DiskShard::offer(DiskRecord record, uint64_t ticket) {
 
 Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadline deadline) {
   if (!usable()) {
-    return fail(ErrorCode::unavailable, fmt::format("disk directory {} cannot be purged: {}", directory(),
-                                                    disk_ == nullptr ? reason_ : "it is fenced, suspended or closed"));
+    return fail(ErrorCode::unavailable,
+                fmt::format("disk directory {} cannot be purged: {}", directory(),
+                            disk_ == nullptr ? reason_ : "it is drained, fenced, suspended or closed"));
   }
   const size_t waiting = queue_.remove_prefixes(prefixes);
   // A batch that is being written may contain matching keys. Wait until it is in a bucket.
@@ -169,7 +211,7 @@ void DiskShard::back_off() {
   backoff_ms_ = std::clamp(2 * backoff_ms_, kMinBackoffMs, kMaxBackoffMs);
   const Deadline until = Deadline::in_ms(backoff_ms_);
   const MutexLock lock(mutex_);
-  while (!closing_ && !until.expired()) changed_.wait_until(mutex_, until);
+  while (!closing_ && !draining_.load() && !until.expired()) changed_.wait_until(mutex_, until);
 }
 
 void DiskShard::write(const std::vector<DiskRecord>& batch) {
@@ -197,7 +239,8 @@ void DiskShard::write_loop() {
     const std::vector<DiskRecord> batch =
         queue_.take(disk_->max_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakeTimeoutMs));
     if (!batch.empty()) write(batch);
-    disk_->drain_if_requested();  // on this thread because it can hang
+    if (usable() && disk_->has_drain_file()) drain(0);  // checked on this thread because it can hang
+    if (draining_.load()) return finish_drain();
     const MutexLock lock(mutex_);
     if (!closing_) continue;
     until = close_deadline_;
@@ -206,6 +249,37 @@ void DiskShard::write_loop() {
   queue_.stop();
   queue_.release();
   disk_->close(until);
+}
+
+void DiskShard::drain(int64_t grace_ms) {
+  if (disk_ == nullptr) return;
+  bool first = false;
+  {
+    const MutexLock lock(mutex_);
+    grace_end_ = Deadline::earlier(grace_end_, Deadline::in_ms(grace_ms));
+    first = !draining_.exchange(true);
+    changed_.notify_all();
+  }
+  queue_.stop();  // wakes the writer
+  if (first && !disk_->fence().fenced()) {
+    store_log(shared_->log, fmt::format("action=disk_draining dir={} grace_ms={}", directory(), grace_ms));
+  }
+}
+
+// The disk is not marked as clean, because it misses all later deletes.
+void DiskShard::finish_drain() {
+  if (auto created = disk_->create_drain_file(); !created && !disk_->fence().fenced()) {
+    store_log(shared_->log, fmt::format("action=disk_drain_not_saved dir={} - {}; a restart will use the disk again",
+                                        directory(), created.error().message));
+  }
+  {
+    const MutexLock lock(mutex_);
+    while (!closing_ && !grace_end_.expired() && !disk_->fence().fenced()) {
+      changed_.wait_until(mutex_, Deadline::earlier(grace_end_, Deadline::in_ms(kTakeTimeoutMs)));
+    }
+  }
+  fence_as_drained();
+  disk_->close(Deadline::in_ms(0));
 }
 
 void DiskShard::close(Deadline deadline) {
@@ -242,9 +316,10 @@ void DiskShard::expire_tasks() {
 }
 
 void DiskShard::tick() {
-  if (disk_ == nullptr) return;
-  disk_->check_for_hangs();
+  if (disk_ == nullptr || released_.is_set()) return;
+  const bool suspended = disk_->check_for_hangs();
   expire_tasks();
+  if (suspended && draining_.load()) fence_as_drained();  // the writer may be blocked, and no read is served anyway
   if (!disk_->fence().fenced()) return;
   if (!queue_released_ && fence_rule(FenceRule::kReleaseQueue)) {
     queue_released_ = true;
@@ -253,7 +328,12 @@ void DiskShard::tick() {
     add(OffloadCounter::released, released);
     store_log(shared_->log, fmt::format("action=release_offload_queue dir={} objects={}", directory(), released));
   }
-  disk_->release();
+  const bool closed = writer_finished_.is_set();
+  if (!disk_->release() || !closed) return;
+  if (disk_->fence().reason().reason == FenceReason::kDrained) {
+    store_log(shared_->log, fmt::format("action=disk_drained dir={} - the disk can be unmounted", directory()));
+  }
+  released_.set();
 }
 
 }  // namespace ragfs

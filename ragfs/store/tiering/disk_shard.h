@@ -4,6 +4,9 @@
 // thread closes the disk and holds a reference to the shard, so close() can return at its deadline even if the disk
 // hangs.
 //
+// A drain runs on the writer thread too: it creates the DRAIN file, waits for the grace period, and fences and closes
+// the disk. A shard never returns to service; ShardSet replaces it.
+//
 // Thread-safety: tick() is called by one thread and close() once; all other methods may be called from any thread.
 #pragma once
 
@@ -18,7 +21,9 @@
 
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/provider.h"
 #include "ragfs/store/disk/disk_tier.h"
+#include "ragfs/store/disk/mount_check.h"
 #include "ragfs/store/index/change_tracker.h"
 #include "ragfs/store/index/offload_queue.h"
 
@@ -30,7 +35,7 @@ enum class OffloadCounter : uint8_t {
   changed,          // the key was put or erased during the transfer
   already_present,  // on disk or in the queue
   too_large,        // larger than a bucket
-  skipped,          // the disk is fenced, suspended or absent
+  skipped,          // the disk is draining, fenced, suspended or absent
   queue_hits,       // reads served from the queue
   written,
   write_dropped,  // dropped after a failed write
@@ -50,12 +55,15 @@ class DiskShard {
     size_t queue_records = 65'536;
     int64_t flush_ms = 2'000;          // maximum wait for a bucket to fill
     int64_t task_timeout_ms = 60'000;  // additional time after which an unwritten object is dropped
-    int64_t removal_wait_ms = 200;     // maximum time that a delete waits for the tombstone log
+    int64_t removal_wait_ms = 5;       // maximum time that a delete waits for the tombstone log
   };
   // State shared by all shards. Reference counted because a blocked thread may outlive the SecondTier.
   struct Shared {
+    Shared(StoreLog log_in, std::string state_dir) : log(std::move(log_in)), mounts(std::move(state_dir)) {}
+
     ChangeTracker changes;
-    StoreLog log;
+    const StoreLog log;
+    MountCheck mounts;
     Mutex mutex;
     CondVar wake;  // wakes the control thread
     bool woken RAGFS_GUARDED_BY(mutex) = false;
@@ -66,20 +74,21 @@ class DiskShard {
     }
   };
 
-  static std::shared_ptr<DiskShard> open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files);
+  // Gives up at the deadline, or earlier if the disk does not respond.
+  static std::shared_ptr<DiskShard> open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files,
+                                         Deadline deadline);
   ~DiskShard();
   DiskShard(const DiskShard&) = delete;
   DiskShard& operator=(const DiskShard&) = delete;
 
   // Returns nullptr if the directory could not be opened.
   DiskTier* disk() const { return disk_.get(); }
-  // True if the disk is serving or recovering.
+  // True if the disk accepts new objects: it is serving or recovering, and not being drained.
   bool usable() const;
   // Why the directory could not be opened; empty if it was.
   const std::string& reason() const { return reason_; }
   const std::string& directory() const { return config_.disk.directory; }
-  // Hash of the directory's path, used for object placement.
-  uint64_t path_hash() const { return path_hash_; }
+  ProviderDisk describe() const;
 
   std::optional<DiskHit> get(std::string_view key, uint64_t hash, Deadline deadline);
   // A cheap check before copying a value. Returns true, and counts the reason, if offer() would be pointless.
@@ -92,6 +101,11 @@ class DiskShard {
   // Physically removes the keys that start with one of `prefixes`. Returns the number of live records removed.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
+  // Starts a drain, or shortens its grace period. Does not block.
+  void drain(int64_t grace_ms);
+  // Waits until a drain, or an open() that failed, has closed all descriptors. Returns false on timeout.
+  bool wait_released(Deadline deadline) { return released_.wait_until(deadline); }
+
   // Called by SecondTier's control thread. Detects hangs, expires queued objects, and releases resources after a fence.
   void tick();
   // Flushes the queue, closes the disk and stops the writer. After a timeout, the writer finishes in the background.
@@ -103,19 +117,25 @@ class DiskShard {
 
  private:
   DiskShard(Config config, std::shared_ptr<Shared> shared);
+  Result<std::unique_ptr<DiskTier>> open_disk(PosixFiles& files);
+  // `self` is this shard.
+  Result<std::unique_ptr<DiskTier>> open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
+                                                        Deadline deadline);
   void write_loop();
+  void finish_drain();
+  void fence_as_drained() { disk_->fence().fence(FenceReason::kDrained, DiskOp::stat, 0); }
   void write(const std::vector<DiskRecord>& batch);
   void back_off();
   void expire_tasks();
   void add(OffloadCounter counter, uint64_t by = 1) { counters_[static_cast<size_t>(counter)].fetch_add(by); }
 
   const Config config_;
-  const uint64_t path_hash_;
   const std::shared_ptr<Shared> shared_;
   const std::shared_ptr<DiskIndex> index_ = std::make_shared<DiskIndex>();  // shared with disk_
   OffloadQueue queue_;
   std::unique_ptr<DiskTier> disk_;
   std::string reason_;
+  bool found_drained_ = false;  // it was not opened because of its DRAIN file
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
   bool queue_released_ = false;  // used only by the control thread
   int64_t next_expiry_ns_ = 0;   // used only by the control thread
@@ -124,7 +144,10 @@ class DiskShard {
   CondVar changed_;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   Deadline close_deadline_ RAGFS_GUARDED_BY(mutex_);
+  Deadline grace_end_ RAGFS_GUARDED_BY(mutex_);
+  std::atomic<bool> draining_{false};  // written under mutex_; stays set after the drain
   OneShotEvent writer_finished_;
+  OneShotEvent released_;
   std::thread writer_;
 };
 

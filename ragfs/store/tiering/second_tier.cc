@@ -22,6 +22,20 @@ uint64_t estimate_objects(const std::vector<DiskTierConfig>& disks) {
   return bytes / kTypicalBytes;
 }
 
+std::vector<DiskShard::Config> shard_configs(const SecondTierConfig& config) {
+  std::vector<DiskShard::Config> shards;
+  for (DiskTierConfig disk : config.disks) {
+    disk.clock = config.clock;
+    shards.push_back({.disk = std::move(disk),
+                      .queue_bytes = config.queue_bytes,
+                      .queue_records = config.queue_records,
+                      .flush_ms = config.flush_ms,
+                      .task_timeout_ms = config.task_timeout_ms,
+                      .removal_wait_ms = config.removal_wait_ms});
+  }
+  return shards;
+}
+
 }  // namespace
 
 Result<void> SecondTierConfig::validate() const {
@@ -45,31 +59,19 @@ Result<void> SecondTierConfig::validate() const {
   return {};
 }
 
-SecondTier::SecondTier(SecondTierConfig config, StoreLog log)
+SecondTier::SecondTier(SecondTierConfig config, StoreLog log, PosixFiles& files)
     : config_(std::move(config)),
-      shared_(std::make_shared<DiskShard::Shared>()),
-      touched_(estimate_objects(config_.disks)) {
-  shared_->log = std::move(log);
-}
+      shared_(std::make_shared<DiskShard::Shared>(std::move(log), config_.state_dir)),
+      disks_(shard_configs(config_), shared_, files),
+      touched_(estimate_objects(config_.disks)) {}
 
 Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, StoreLog log, PosixFiles& files) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log)));
-  for (const DiskTierConfig& disk : tier->config_.disks) {
-    DiskShard::Config shard;
-    shard.disk = disk;
-    shard.disk.clock = tier->config_.clock;
-    shard.queue_bytes = tier->config_.queue_bytes;
-    shard.queue_records = tier->config_.queue_records;
-    shard.flush_ms = tier->config_.flush_ms;
-    shard.task_timeout_ms = tier->config_.task_timeout_ms;
-    shard.removal_wait_ms = tier->config_.removal_wait_ms;
-    tier->shards_.push_back(DiskShard::open(std::move(shard), tier->shared_, files));
-  }
+  auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log), files));
   tier->control_ = std::thread([raw = tier.get()] { raw->control_loop(); });
   // Wait briefly, so that a small cache is fully recovered before the first request.
   const Deadline timeout = Deadline::in_ms(kRecoveryWaitMs);
-  for (const auto& shard : tier->shards_) {
+  for (const auto& shard : tier->shards()) {
     if (shard->disk() != nullptr) shard->disk()->wait_recovered(timeout);
   }
   return tier;
@@ -82,7 +84,7 @@ SecondTier::~SecondTier() { close(Deadline::in_ms(0)); }
 std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadline deadline, bool prefetched) {
   const uint64_t ticket = shared_->changes.now();
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.read_timeout_ms));
-  std::optional<DiskHit> hit = shard_for(hash).get(key, hash, until);
+  std::optional<DiskHit> hit = disks_.for_key(hash)->get(key, hash, until);
   if (!hit) return std::nullopt;
   if (config_.promote_hits != 0 && hit->hits >= config_.promote_hits) promote(key, hash, *hit, ticket, prefetched);
   return std::move(hit->value);
@@ -110,12 +112,12 @@ void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit
 
 void SecondTier::begin(uint64_t hash, Deadline deadline) {
   shared_->changes.begin(hash);
-  shard_for(hash).invalidate(hash, deadline);
+  disks_.for_key(hash)->invalidate(hash, deadline);
 }
 
 void SecondTier::offload(const EvictedObject& object, uint64_t ticket) {
-  DiskShard& shard = shard_for(object.hash);
-  if (shard.should_skip(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
+  const std::shared_ptr<DiskShard> shard = disks_.for_key(object.hash);
+  if (shard->should_skip(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
   DiskRecord record;
   record.hash = object.hash;
   record.key = std::string(object.key);
@@ -125,7 +127,7 @@ void SecondTier::offload(const EvictedObject& object, uint64_t ticket) {
     record.expires_at_ms = (config_.clock->wall_ns() + left_ns) / 1'000'000;
   }
   record.value = Bytes::copy(object.value);
-  shard.offer(std::move(record), ticket);
+  shard->offer(std::move(record), ticket);
 }
 
 void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
@@ -149,8 +151,8 @@ void SecondTier::after_put(std::string_view key, uint64_t hash) {
 
 bool SecondTier::flush(Deadline deadline) {
   bool all = true;
-  for (const auto& shard : shards_) shard->queue().request_flush();
-  for (const auto& shard : shards_) {
+  for (const auto& shard : shards()) shard->queue().request_flush();
+  for (const auto& shard : shards()) {
     if (shard->disk() != nullptr && !shard->queue().wait_empty(deadline)) all = false;
   }
   return all;
@@ -159,7 +161,7 @@ bool SecondTier::flush(Deadline deadline) {
 Result<uint64_t> SecondTier::purge(std::span<const std::string> prefixes, Deadline deadline) {
   uint64_t purged = 0;
   std::optional<Error> error;  // the first error; the remaining directories are still purged
-  for (const auto& shard : shards_) {
+  for (const auto& shard : shards()) {
     const Result<uint64_t> shard_purged = shard->purge(prefixes, deadline);
     if (shard_purged) {
       purged += *shard_purged;
@@ -175,11 +177,11 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
   const uint64_t ticket = shared_->changes.now();
   memory_->visit([&](const EvictedObject& object) {
     if ((object.value.size() <= kSmallBytes) != small) return !deadline.expired();
-    DiskShard& shard = shard_for(object.hash);
+    const std::shared_ptr<DiskShard> shard = disks_.for_key(object.hash);
     const uint64_t bytes = record_bytes(object.key.size(), object.value.size());
-    while (shard.usable() && !shard.queue().has_space(bytes) && !deadline.expired()) {
-      shard.queue().request_flush();
-      shard.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
+    while (shard->usable() && !shard->queue().has_space(bytes) && !deadline.expired()) {
+      shard->queue().request_flush();
+      shard->queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
     }
     offload(object, ticket);
     return !deadline.expired();
@@ -192,7 +194,7 @@ void SecondTier::close(Deadline deadline) {
     flush_memory(/*small=*/true, deadline);
     flush_memory(/*small=*/false, deadline);
   }
-  for (const auto& shard : shards_) shard->close(deadline);
+  disks_.close(deadline);
   // Stop the control thread last: it must detect a disk that hangs during the flush, or that disk uses up the deadline.
   control_stopping_.store(true);
   shared_->wake_control_thread();
@@ -205,7 +207,7 @@ void SecondTier::control_loop() {
   int64_t tick_ms = kMaxTickMs;
   for (const DiskTierConfig& disk : config_.disks) tick_ms = std::min(tick_ms, disk.hang_timeout_ms / 4 + 1);
   while (!control_stopping_.load()) {
-    for (const auto& shard : shards_) shard->tick();
+    disks_.tick();
     const MutexLock lock(shared_->mutex);
     if (!shared_->woken) shared_->wake.wait_until(shared_->mutex, Deadline::in_ms(tick_ms));
     shared_->woken = false;
@@ -218,10 +220,11 @@ std::string SecondTier::incarnation() const {
   // Like placement, the result depends on each directory's path but not on their order. A directory that was moved to
   // another path may hold stale records, because deletes went to a different directory in the meantime.
   std::set<std::string> all;
-  for (const auto& shard : shards_) {
+  for (const auto& shard : shards()) {
     if (shard->disk() == nullptr) return "";
     const OwnerRecord& owner = shard->disk()->owner();
-    all.insert(fmt::format("{:016x}{:016x}{:016x}", shard->path_hash(), owner.incarnation.high, owner.incarnation.low));
+    all.insert(fmt::format("{:016x}{:016x}{:016x}", hash64(shard->directory()), owner.incarnation.high,
+                           owner.incarnation.low));
   }
   const Hash128 hash = hash128(fmt::format("{}", fmt::join(all, "-")));
   return fmt::format("disk-{:016x}{:016x}", hash.high, hash.low);
@@ -229,91 +232,23 @@ std::string SecondTier::incarnation() const {
 
 std::vector<std::string> SecondTier::warnings() const {
   std::vector<std::string> out;
-  for (const auto& shard : shards_) {
-    if (shard->disk() == nullptr) {
-      out.push_back(fmt::format("disk directory {} is not used: {}", shard->directory(), shard->reason()));
-      continue;
-    }
-    const DiskState state = shard->disk()->state();
-    const FenceReason reason = shard->disk()->fence().reason();
-    if (reason.reason == DiskTier::kDrained) {
-      out.push_back(fmt::format("disk directory {} was taken out of service by its {} file", shard->directory(),
-                                DiskTierConfig::kDrainName));
-    } else if (state == DiskState::fenced) {
-      out.push_back(
-          fmt::format("disk directory {} is fenced ({}: {} failed with {}); replace or repair the disk, then "
-                      "restart",
-                      shard->directory(), reason.reason, disk_op_name(reason.op), errno_name(reason.sys_errno)));
-    } else if (state == DiskState::suspended) {
-      out.push_back(fmt::format("disk directory {} is suspended: the disk does not respond", shard->directory()));
+  for (const ProviderDisk& disk : disks_.describe()) {
+    if (disk.state == ProviderDisk::State::serving) continue;
+    const bool absent = disk.state == ProviderDisk::State::absent;
+    out.push_back(fmt::format("disk directory {} is {}: {}", disk.directory, absent ? "not used" : disk.state_name(),
+                              disk.reason));
+    if (disk.state == ProviderDisk::State::fenced) {
+      out.back() += "; replace or repair the disk, then run `ragfs disk attach` or restart";
     }
   }
   return out;
 }
 
 std::vector<NamedCount> SecondTier::metrics() const {
-  std::vector<NamedCount> out;
-  const auto total = [&](std::string name, auto metric, NamedCount::Labels labels = {}) {
-    uint64_t sum = 0;
-    for (const auto& shard : shards_) sum += metric(*shard);
-    out.push_back({std::move(name), sum, std::move(labels)});
-  };
-  const auto of_disk = [](auto metric) {
-    return [metric](const DiskShard& shard) { return shard.disk() == nullptr ? uint64_t{0} : metric(*shard.disk()); };
-  };
-  for (size_t i = 0; i < kOffloadCounterCount; ++i) {
-    const auto counter = static_cast<OffloadCounter>(i);
-    total(fmt::format("disk_{}_total", offload_counter_name(counter)),
-          [&](const DiskShard& shard) { return shard.count(counter); });
-  }
-  for (size_t i = 0; i < kDiskCounterCount; ++i) {
-    const auto counter = static_cast<DiskCounter>(i);
-    total(fmt::format("disk_{}_total", disk_counter_name(counter)),
-          of_disk([=](const DiskTier& disk) { return disk.count(counter); }));
-  }
-  for (size_t i = 0; i < kDiskOpCount; ++i) {
-    const auto op = static_cast<DiskOp>(i);
-    total("disk_errors_total", of_disk([=](const DiskTier& disk) { return disk.errors(op); }),
-          {{"op", std::string(disk_op_name(op))}});
-  }
+  std::vector<NamedCount> out = disks_.metrics();
   out.push_back({"disk_offload_not_admitted_total", not_admitted_.load()});
   out.push_back({"disk_promotions_total", promotions_.load()});
   out.push_back({"disk_promotions_rejected_total", promotions_rejected_.load()});
-  total("disk_queue_objects", [](const DiskShard& shard) { return shard.queue().records(); });
-  total("disk_queue_bytes", [](const DiskShard& shard) { return shard.queue().bytes(); });
-  total("disk_objects", of_disk([](const DiskTier& disk) { return disk.objects(); }));
-  total("disk_bytes", of_disk([](const DiskTier& disk) { return disk.used_bytes(); }));
-  total("disk_capacity_bytes", of_disk([](const DiskTier& disk) { return disk.config().capacity_bytes; }));
-  total("disk_index_bytes", of_disk([](const DiskTier& disk) { return disk.index_bytes(); }));
-  total("disk_buckets", of_disk([](const DiskTier& disk) { return uint64_t{disk.buckets()}; }));
-  total("disk_tombstones", of_disk([](const DiskTier& disk) { return disk.tombstones().records(); }));
-  total("disk_recovery_ns", of_disk([](const DiskTier& disk) { return static_cast<uint64_t>(disk.recovery_ns()); }));
-  total("disk_checks_total", of_disk([](const DiskTier& disk) { return disk.fence().stats().checks; }));
-  total("disk_check_ns_total", of_disk([](const DiskTier& disk) { return disk.fence().stats().check_ns; }));
-  total("disk_checks_skipped_total", of_disk([](const DiskTier& disk) { return disk.fence().stats().checks_skipped; }));
-  total("disk_syncfs_total", of_disk([](const DiskTier& disk) { return disk.fence().stats().syncfs_calls; }));
-  total("disk_syncfs_deferred_total",
-        of_disk([](const DiskTier& disk) { return disk.fence().stats().syncfs_deferred; }));
-  const auto gauge = [&](std::string_view name, auto on) {
-    for (const auto& shard : shards_) {
-      out.push_back({std::string(name), on(*shard) ? 1U : 0U, {{"dir", shard->directory()}}});
-    }
-  };
-  const auto in_state = [](DiskState state) {
-    return [state](const DiskShard& shard) { return shard.disk() != nullptr && shard.disk()->state() == state; };
-  };
-  gauge("disk_fenced", in_state(DiskState::fenced));
-  gauge("disk_suspended", in_state(DiskState::suspended));
-  gauge("disk_absent", [](const DiskShard& shard) { return shard.disk() == nullptr; });
-  for (const auto& shard : shards_) {
-    if (!in_state(DiskState::fenced)(*shard)) continue;
-    const FenceReason reason = shard->disk()->fence().reason();
-    NamedCount::Labels labels = {{"dir", shard->directory()},
-                                 {"reason", reason.reason},
-                                 {"op", std::string(disk_op_name(reason.op))},
-                                 {"errno", std::string(errno_name(reason.sys_errno))}};
-    out.push_back({"disk_fence_info", 1, std::move(labels)});
-  }
   return out;
 }
 

@@ -7,13 +7,11 @@
 // Every put and erase runs inside a ChangeGuard, which deletes the key from disk and invalidates copies in transit
 // (change_tracker.h). A get that starts after a put or erase has returned therefore never sees an older value.
 //
-// Keys are assigned to disks by rendezvous hashing on the directory path. The keys of a failed disk are not reassigned,
-// so its records cannot become stale while it is out of service.
+// ShardSet assigns keys to disks, and drains and attaches disks.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -25,7 +23,7 @@
 
 #include "ragfs/base/hash.h"
 #include "ragfs/store/memory/memory_tier.h"
-#include "ragfs/store/tiering/disk_shard.h"
+#include "ragfs/store/tiering/shard_set.h"
 #include "ragfs/store/tiering/touch_filter.h"
 
 namespace ragfs {
@@ -42,19 +40,12 @@ struct SecondTierConfig {
   int64_t flush_ms = 2'000;                   // maximum wait for a bucket to fill
   int64_t task_timeout_ms = 60'000;           // additional time after which an unwritten object is dropped
   int64_t read_timeout_ms = 1'000;            // a slower disk read is a miss
-  int64_t removal_wait_ms = 200;              // maximum time that a delete waits for the tombstone log
+  int64_t removal_wait_ms = 5;                // maximum time that a delete waits for the tombstone log
+  std::string state_dir;                      // records the mount points of the disks (mount_check.h); may be empty
   const Clock* clock = &Clock::system();      // must outlive the tier
 
   // Errors: config; the message names the field, its value and the allowed range.
   Result<void> validate() const;
-};
-
-struct NamedCount {
-  using Labels = std::vector<std::pair<std::string, std::string>>;  // names and unescaped values
-
-  std::string name;
-  uint64_t value = 0;
-  Labels labels;
 };
 
 class SecondTier final : public EvictionSink {
@@ -121,14 +112,12 @@ class SecondTier final : public EvictionSink {
   std::vector<std::string> warnings() const;
   // Totals over all directories, and per-directory gauges with a `dir` label.
   std::vector<NamedCount> metrics() const;
-  const std::vector<std::shared_ptr<DiskShard>>& shards() const { return shards_; }
+  // A snapshot, in the order of the configuration.
+  std::vector<std::shared_ptr<DiskShard>> shards() const { return disks_.all(); }
+  ShardSet& disks() { return disks_; }
 
  private:
-  SecondTier(SecondTierConfig config, StoreLog log);
-  // Rendezvous hashing: the shard with the highest weight for this key. mix64() is a bijection, so there are no ties.
-  DiskShard& shard_for(uint64_t hash) const {
-    return **std::ranges::max_element(shards_, {}, [&](const auto& shard) { return mix64(hash ^ shard->path_hash()); });
-  }
+  SecondTier(SecondTierConfig config, StoreLog log, PosixFiles& files);
   void begin(uint64_t hash, Deadline deadline);
   // Queues a copy of the object for its disk, unless DiskShard::should_skip() rejects it.
   void offload(const EvictedObject& object, uint64_t ticket);
@@ -139,7 +128,7 @@ class SecondTier final : public EvictionSink {
 
   const SecondTierConfig config_;
   const std::shared_ptr<DiskShard::Shared> shared_;
-  std::vector<std::shared_ptr<DiskShard>> shards_;
+  ShardSet disks_;
   MemoryTier* memory_ = nullptr;
   TouchFilter touched_;
   std::atomic<uint64_t> not_admitted_{0};

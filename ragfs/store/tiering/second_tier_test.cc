@@ -265,7 +265,8 @@ TEST_F(CaseE01SecondTier, FenceReleasesTheQueueAndStopsDiskAccess) {
 // An eviction sees a usable disk, a fence then releases the queue, and the offer arrives last.
 TEST_F(SecondTierTest, OfferAfterQueueReleaseIsRejected) {
   start();
-  DiskShard& shard = *tier_->shards().front();
+  const auto shards = tier_->shards();
+  DiskShard& shard = *shards.front();
   shard.queue().release();
   const DiskRecord late{.hash = hash("k"), .key = "k", .value = Bytes::copy("v")};
   EXPECT_FALSE(shard.queue().has_space(1));

@@ -1,0 +1,146 @@
+#include "ragfs/store/tiering/shard_set.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+
+namespace ragfs {
+namespace {
+constexpr int64_t kReleaseWaitMs = 1'000;  // for the old shard to unlock the directory
+}  // namespace
+
+ShardSet::Slot::Slot(DiskShard::Config config_in)
+    : config(std::move(config_in)), path_hash(hash64(config.disk.directory)) {}
+
+std::shared_ptr<DiskShard> ShardSet::Slot::shard() const {
+  const MutexLock lock(mutex);
+  return current;
+}
+
+ShardSet::ShardSet(std::vector<DiskShard::Config> configs, std::shared_ptr<DiskShard::Shared> shared, PosixFiles& files)
+    : shared_(std::move(shared)), files_(files) {
+  for (DiskShard::Config& config : configs) {
+    Slot& slot = *slots_.emplace_back(std::make_unique<Slot>(std::move(config)));
+    std::shared_ptr<DiskShard> shard = DiskShard::open(slot.config, shared_, files_, Deadline::never());
+    const MutexLock lock(slot.mutex);
+    slot.current = std::move(shard);
+  }
+}
+
+// The slot with the highest weight for this key. mix64() is a bijection, so there are no ties.
+std::shared_ptr<DiskShard> ShardSet::for_key(uint64_t hash) const {
+  return (*std::ranges::max_element(slots_, {}, [&](const auto& slot) { return mix64(hash ^ slot->path_hash); }))
+      ->shard();
+}
+
+std::vector<std::shared_ptr<DiskShard>> ShardSet::all() const {
+  std::vector<std::shared_ptr<DiskShard>> shards;
+  shards.reserve(slots_.size());
+  for (const auto& slot : slots_) shards.push_back(slot->shard());
+  return shards;
+}
+
+std::vector<ProviderDisk> ShardSet::describe() const {
+  std::vector<ProviderDisk> disks;
+  for (const auto& shard : all()) disks.push_back(shard->describe());
+  return disks;
+}
+
+Result<ShardSet::Slot*> ShardSet::find(std::string_view directory) const {
+  for (const auto& slot : slots_) {
+    if (slot->config.disk.directory == directory) return slot.get();
+  }
+  return fail(ErrorCode::not_found, fmt::format("{} is not a configured disk directory", directory));
+}
+
+Result<void> ShardSet::drain(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  const Result<Slot*> slot = find(directory);
+  if (!slot) return std::unexpected(slot.error());
+  // Otherwise the drain of the old shard would succeed while the new one opens the disk.
+  if ((*slot)->attaching.load()) {
+    return fail(ErrorCode::would_block, fmt::format("{} is being attached; try again", directory));
+  }
+  const std::shared_ptr<DiskShard> shard = (*slot)->shard();
+  shard->drain(grace_ms);
+  if (shard->wait_released(deadline)) return {};
+  return fail(ErrorCode::timeout, fmt::format("{} is still in use; the drain continues", directory));
+}
+
+Result<void> ShardSet::attach(std::string_view directory, Deadline deadline) {
+  const Result<Slot*> slot = find(directory);
+  if (!slot) return std::unexpected(slot.error());
+  if ((*slot)->attaching.exchange(true)) {
+    return fail(ErrorCode::would_block, fmt::format("{} is already being attached", directory));
+  }
+  Result<void> result = reopen(**slot, deadline);
+  (*slot)->attaching.store(false);
+  return result;
+}
+
+Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
+  const std::shared_ptr<DiskShard> old = slot.shard();
+  if (old->usable()) return {};
+  if (old->disk() != nullptr && !old->disk()->fence().fenced()) {
+    return fail(ErrorCode::would_block,
+                fmt::format("{} is {}; it can be attached after `ragfs disk drain` has finished", old->directory(),
+                            old->describe().state_name()));
+  }
+  // Continue even if a call on the old disk hangs, because another disk may now be mounted in its place.
+  old->drain(0);
+  old->wait_released(Deadline::earlier(deadline, Deadline::in_ms(kReleaseWaitMs)));
+  DiskShard::Config config = slot.config;
+  config.disk.attach = true;
+  const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, deadline);
+  if (shard->disk() == nullptr) return fail(ErrorCode::unavailable, shard->reason());
+  if (!replace(slot, shard)) {
+    shard->close(deadline);
+    return fail(ErrorCode::unavailable, "the cache is closed");
+  }
+  store_log(shared_->log,
+            fmt::format("action=disk_attached dir={} - the disk is in use and empty", shard->directory()));
+  return {};
+}
+
+bool ShardSet::replace(Slot& slot, std::shared_ptr<DiskShard> shard) {
+  const MutexLock lock(mutex_);
+  if (closed_) return false;
+  {
+    const MutexLock slot_lock(slot.mutex);
+    shard.swap(slot.current);
+  }
+  add_shard_counters(*shard, replaced_counters_);
+  replaced_.push_back(std::move(shard));
+  return true;
+}
+
+std::vector<NamedCount> ShardSet::metrics() const {
+  const MutexLock lock(mutex_);
+  const std::vector<std::shared_ptr<DiskShard>> shards = all();
+  std::vector<NamedCount> out = replaced_counters_;
+  for (const auto& shard : shards) add_shard_counters(*shard, out);
+  append_shard_gauges(shards, out);
+  return out;
+}
+
+void ShardSet::tick() {
+  std::vector<std::shared_ptr<DiskShard>> shards = all();
+  {
+    const MutexLock lock(mutex_);
+    shards.insert(shards.end(), replaced_.begin(), replaced_.end());  // so that none is destroyed under the lock
+    std::erase_if(replaced_, [](const auto& shard) { return shard->wait_released(Deadline::in_ms(0)); });
+  }
+  for (const auto& shard : shards) shard->tick();
+}
+
+void ShardSet::close(Deadline deadline) {
+  {
+    const MutexLock lock(mutex_);
+    closed_ = true;
+  }
+  for (const auto& shard : all()) shard->close(deadline);
+}
+
+}  // namespace ragfs
