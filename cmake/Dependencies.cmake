@@ -75,8 +75,9 @@ pkg_check_modules(URING QUIET IMPORTED_TARGET liburing)
 pkg_check_modules(GIT2 QUIET IMPORTED_TARGET libgit2)
 find_package(Boost 1.81 CONFIG QUIET)  # only the headers of Asio and Beast
 pkg_check_modules(PROMETHEUS_PULL QUIET IMPORTED_TARGET prometheus-cpp-pull>=1.0)  # the Python module's endpoint
+pkg_check_modules(CURL QUIET IMPORTED_TARGET libcurl)  # the command line's client of the server
 set(server_found FALSE)
-if(Boost_FOUND AND PROMETHEUS_PULL_FOUND)
+if(Boost_FOUND AND PROMETHEUS_PULL_FOUND AND CURL_FOUND)
   set(server_found TRUE)
 endif()
 
@@ -85,7 +86,7 @@ ragfs_optional_feature(S3 "${S3_FOUND}" "S3 backend (needs libcurl4-openssl-dev 
 ragfs_optional_feature(POSTGRES "${POSTGRES_FOUND}" "PostgreSQL backend (needs libpq-dev)")
 ragfs_optional_feature(MARIADB "${MARIADB_FOUND}" "MariaDB backend (needs libmariadb-dev)")
 ragfs_optional_feature(URING "${URING_FOUND}" "io_uring for cache disks (needs liburing-dev)")
-ragfs_optional_feature(SERVER ${server_found} "HTTP server (needs Boost 1.81 or later and prometheus-cpp-pull)")
+ragfs_optional_feature(SERVER ${server_found} "HTTP server (needs Boost 1.81+, prometheus-cpp-pull and libcurl)")
 ragfs_optional_feature(GIT "${GIT2_FOUND}" "snapshots in the Python module (needs libgit2-dev)")
 
 configure_file(${CMAKE_CURRENT_LIST_DIR}/build_config.h.in ${PROJECT_BINARY_DIR}/generated/ragfs/build_config.h)

@@ -37,7 +37,8 @@ def private_environment(monkeypatch):
     with tempfile.TemporaryDirectory(prefix="ragfs-test-") as folder:
         monkeypatch.setenv("TMPDIR", folder)
         monkeypatch.setenv("XDG_STATE_HOME", f"{folder}/state")
-        monkeypatch.delenv("RAGFS_CONFIG", raising=False)
+        for name in ("RAGFS_CONFIG", "RAGFS_SERVER", "RAGFS_TOKEN"):
+            monkeypatch.delenv(name, raising=False)
         monkeypatch.setattr(tempfile, "tempdir", folder)
         yield
 

@@ -5,6 +5,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <csignal>
 #include <functional>
@@ -48,6 +49,7 @@ class CommandLine {
     add_write_commands();
     add_copy_commands();
     add_cache_commands();
+    add_disk_commands();
     add_config_commands();
     add_other_commands();
     finalize_options(app_);
@@ -65,7 +67,9 @@ class CommandLine {
       const std::string type = option->get_type_name();
       if (type == "N" || type == "BYTES") option->check(check_unsigned, "");
       // An unset shell variable must not select the default.
-      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT") option->check(check_not_empty, "");
+      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT" || type == "URL") {
+        option->check(check_not_empty, "");
+      }
     }
     for (CLI::App* sub : app.get_subcommands([](const CLI::App*) { return true; })) finalize_options(*sub);
   }
@@ -82,6 +86,10 @@ class CommandLine {
     GlobalOptions& options = session_.options();
     app_.add_option("-c,--config", options.config_file, "configuration file")->type_name("FILE");
     app_.add_option("--root", options.root, "mount this directory at / with the embedded cache")->type_name("DIR");
+    app_.add_option("--server", options.server, "send `disk` commands to this server (default: $RAGFS_SERVER)")
+        ->type_name("URL");
+    app_.add_option("--token-file", options.token_file, "file with the token for --server (default: $RAGFS_TOKEN)")
+        ->type_name("FILE");
     app_.add_flag("--json", options.json, "print results and errors as JSON");
     app_.add_flag("--no-color", options.no_color, "disable colors, like the NO_COLOR variable");
     app_.add_option("--timeout", options.timeout_s, "time limit of a command in seconds; 0 means no limit")
@@ -269,6 +277,40 @@ class CommandLine {
     purge->add_option("--account", purge_account_, "name of the account")->required();
   }
 
+  void add_disk_commands() {
+    CLI::App* disk = app_.add_subcommand("disk", "list, drain and attach the cache disks of a running server");
+    disk->require_subcommand(1);
+    disk->footer("These commands need --server, and a token with the admin scope if the server has tokens.");
+    add_command(*disk, "list", "show the state and usage of each cache disk",
+                "examples:\n  ragfs --server http://127.0.0.1:8080 disk list", [this] {
+                  if constexpr (feature::kServer.built) return run_disk_list(session_);
+                  return report_no_server_support("disk list");
+                });
+    auto* drain = add_command(*disk, "drain", "take a cache disk out of service",
+                              "examples:\n  ragfs disk drain --grace 30 /mnt/cache && umount /mnt/cache\n"
+                              "Returns when the disk can be unmounted. It stays out of service until `disk attach`.",
+                              [this] {
+                                if constexpr (feature::kServer.built) return run_disk_drain(session_, disk_, grace_s_);
+                                return report_no_server_support("disk drain");
+                              });
+    drain->add_option("DIRECTORY", disk_, "the disk's directory, as shown by `disk list`")->required();
+    drain->add_option("--grace", grace_s_, "keep serving reads from the disk for this long (default: 0)")
+        ->type_name("SECONDS")
+        ->check(CLI::Range(0.0, 3600.0).description(""));
+    auto* attach = add_command(*disk, "attach", "test a cache disk and put it into service",
+                               "examples:\n  mount /dev/sdb1 /mnt/cache && ragfs disk attach /mnt/cache\n"
+                               "The disk starts empty, because its old objects may be stale.",
+                               [this] {
+                                 if constexpr (feature::kServer.built) return run_disk_attach(session_, disk_);
+                                 return report_no_server_support("disk attach");
+                               });
+    attach->add_option("DIRECTORY", disk_, "the disk's directory, as shown by `disk list`")->required();
+  }
+
+  ExitCode report_no_server_support(std::string_view command) {
+    return session_.console().report(command, ErrorCode::not_supported, feature::kServer.missing_message());
+  }
+
   void add_config_commands() {
     CLI::App* config = app_.add_subcommand("config", "check and show the configuration");
     config->require_subcommand(1);
@@ -291,8 +333,7 @@ class CommandLine {
                               "docs/http.md describes the API. A non-loopback address requires tokens and TLS.",
                               [this] {
                                 if constexpr (feature::kServer.built) return run_serve(session_, serve_);
-                                return session_.console().report("serve", ErrorCode::not_supported,
-                                                                 feature::kServer.missing_message());
+                                return report_no_server_support("serve");
                               });
     serve->add_option("--address", serve_.address, "listen address; overrides server.address")->type_name("HOST:PORT");
     serve->add_option("--access-log", serve_.access_log, "log each request as a JSON line; - means standard error")
@@ -354,6 +395,8 @@ class CommandLine {
   size_t top_limit_ = 20;
   std::string warm_path_ = "/";
   std::string purge_account_;
+  std::string disk_;
+  double grace_s_ = 0;
   std::string check_file_;
   std::string shell_;
   std::string prefix_;
@@ -417,6 +460,28 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   return session.console().report(in_subcommand ? command : "usage", ErrorCode::invalid_argument, message);
 }
 
+// Checks that `disk` commands have a server, and that no other command silently ignores one.
+Result<void> check_server(Session& session, const CLI::App& app) {
+  const std::string command = app.get_subcommands().front()->get_name();
+  const bool has_server = !session.server_url().empty();
+  if (command == "disk") {
+    if (has_server) return {};
+    return fail(ErrorCode::invalid_argument,
+                "`disk` commands need a running server; use --server URL or set RAGFS_SERVER");
+  }
+  if (app.count("--server") > 0) {
+    return fail(ErrorCode::invalid_argument, fmt::format("`{}` does not support --server; only `disk` does", command));
+  }
+  constexpr std::array kWithoutTarget = {"serve", "config", "version", "completion", "complete-paths", "page"};
+  if (!has_server || session.in_shell() || std::ranges::count(kWithoutTarget, command) > 0) return {};
+  const std::string unsupported = fmt::format("`{}` does not support RAGFS_SERVER", command);
+  if (app.count("--root") == 0 && app.count("--config") == 0) {
+    return fail(ErrorCode::invalid_argument, unsupported + "; unset it, or select a tree with --root or --config");
+  }
+  session.console().warn(command, unsupported + "; opening " + session.source() + " in this process");
+  return {};
+}
+
 // Returns a global option on this command line that its command would ignore, or "".
 std::string ignored_global_option(const CLI::App& app) {
   const std::string command = app.get_subcommands().front()->get_name();
@@ -424,7 +489,11 @@ std::string ignored_global_option(const CLI::App& app) {
     return std::ranges::count(names, command) > 0;
   };
   if (app.count("--timeout") > 0 && is_one_of({"serve", "doctor"})) return "--timeout";
-  const bool supports_bypass = !is_one_of({"serve", "tour", "cache", "config", "version", "completion"});
+  if (command != "disk" && app.count("--token-file") > 0) return "--token-file";
+  for (const char* option : {"--root", "--config", "--durability"}) {
+    if (command == "disk" && app.count(option) > 0) return option;
+  }
+  const bool supports_bypass = !is_one_of({"serve", "tour", "cache", "disk", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
@@ -482,6 +551,7 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   if (!session.options().root.empty() && !session.options().config_file.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, "use --root or --config, not both");
   }
+  if (auto valid = check_server(session, line.app()); !valid) return session.console().report("usage", valid.error());
   if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, option + " has no effect on this command");
   }

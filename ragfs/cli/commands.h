@@ -125,6 +125,11 @@ ExitCode run_cache_top(Session& session, const std::string& path, size_t limit);
 ExitCode run_cache_warm(Session& session, const std::string& path);
 ExitCode run_cache_purge(Session& session, const std::string& account);
 
+// These three call a running server.
+ExitCode run_disk_list(Session& session);
+ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s);
+ExitCode run_disk_attach(Session& session, const std::string& directory);
+
 // Checks `file`, or the session's configuration if `file` is empty.
 ExitCode run_config_check(Session& session, const std::string& file);
 ExitCode run_config_show(Session& session);

@@ -84,7 +84,7 @@ _ragfs() {{
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "${{COMP_WORDS[i]}}" in
       -c | --config | --root) where+=("${{COMP_WORDS[i]}}" "${{COMP_WORDS[i+1]}}"); ((i++)) ;;
-      --timeout | --durability) ((i++)) ;;
+      --timeout | --durability | --server | --token-file) ((i++)) ;;
       -*) ;;
       *)
         if [ -n "$command" ] && [ -z "$sub" ]; then sub="${{COMP_WORDS[i]}}"; fi
@@ -93,7 +93,7 @@ _ragfs() {{
     esac
   done
   case "$before" in
-    -c | --config | --from) mapfile -t COMPREPLY < <(compgen -f -- "$word"); return ;;
+    -c | --config | --from | --token-file) mapfile -t COMPREPLY < <(compgen -f -- "$word"); return ;;
     --root) mapfile -t COMPREPLY < <(compgen -d -- "$word"); return ;;
   esac
   if [ -z "$command" ]; then

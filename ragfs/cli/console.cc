@@ -118,8 +118,11 @@ std::string Console::styled(Style style, std::string_view text) const {
 }
 
 ExitCode Console::report(std::string_view command, const Error& error) {
+  return report(command, error, hint_for(error.code));
+}
+
+ExitCode Console::report(std::string_view command, const Error& error, std::string_view hint) {
   const ExitCode code = exit_code_of(error.code);
-  const std::string_view hint = hint_for(error.code);
   if (json_) {
     Json json = {{"command", command}, {"kind", kind_name(error.code)}};
     add_name(json, "message", error.message);

@@ -54,6 +54,8 @@ class Console {
 
   // Prints "ragfs: COMMAND: MESSAGE" and a hint, or a JSON object, to standard error. Returns the error's exit code.
   ExitCode report(std::string_view command, const Error& error);
+  // The same with another hint, which may be empty.
+  ExitCode report(std::string_view command, const Error& error, std::string_view hint);
   ExitCode report(std::string_view command, ErrorCode code, std::string message);
   void warn(std::string_view command, std::string_view message);
 

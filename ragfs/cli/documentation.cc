@@ -113,6 +113,9 @@ std::string cli_man_page() {
   }
   out +=
       ".SH ENVIRONMENT\n.TP\n.B RAGFS_CONFIG\nThe configuration file, when \\-\\-config is not given.\n"
+      ".TP\n.B RAGFS_SERVER\nThe URL of a running server, when \\-\\-server is not given.\n"
+      ".TP\n.B RAGFS_TOKEN\nThe bearer token for that server, when \\-\\-token\\-file is not given.\n"
+      ".TP\n.B SSL_CERT_FILE\nThe certificates to trust for that server, instead of the system's.\n"
       ".TP\n.B NO_COLOR\nDisables colors if set.\n.SH FILES\n.TP\n.B ./ragfs.yaml\n"
       "The default configuration file.\n";
   return out;

@@ -35,6 +35,11 @@ std::string Session::config_file() const {
 
 std::string Session::source() const { return options_.root.empty() ? config_file() : options_.root; }
 
+std::string Session::server_url() const {
+  const char* from_environment = std::getenv("RAGFS_SERVER");
+  return options_.server.empty() && from_environment != nullptr ? from_environment : options_.server;
+}
+
 std::string Session::command_prefix() const {
   const std::string name = source();
   const bool plain = name.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%") ==

@@ -18,6 +18,8 @@ namespace ragfs::cli {
 struct GlobalOptions {
   std::string config_file;
   std::string root;
+  std::string server;  // the URL of a running `ragfs serve`
+  std::string token_file;
   bool json = false;
   bool no_color = false;
   double timeout_s = 0;  // 0 = none
@@ -44,6 +46,8 @@ class Session {
 
   // Returns the configuration file or the --root directory, for messages.
   std::string source() const;
+  // Returns --server, else $RAGFS_SERVER, else "".
+  std::string server_url() const;
   // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
   // --durability. Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
   Result<Config> load() const;

@@ -15,6 +15,7 @@ void add_batch_routes(Router& router);   // read_many, stat_many, abstracts, con
 void add_search_routes(Router& router);  // grep, glob, tree, digest
 void add_handle_routes(Router& router);  // handles
 void add_mount_routes(Router& router);   // mounts, plugins
+void add_disk_routes(Router& router);    // the cache's local disks
 void add_status_routes(Router& router);  // health, ready, version, metrics, cache
 
 // Returns all metrics in the Prometheus text format, redacted for `caller`.

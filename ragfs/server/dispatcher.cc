@@ -78,6 +78,7 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_search_routes(router_);
   add_handle_routes(router_);
   add_mount_routes(router_);
+  add_disk_routes(router_);
   add_status_routes(router_);
   add_openapi_routes(router_, services.version, !tokens_.empty());
   rules_ = RequestRules::for_routes(router_);

@@ -1004,6 +1004,66 @@ paths:
         '501': *error
         <<: *common_errors
 
+  /api/v1/disks:
+    get:
+      operationId: listDisks
+      summary: List the local disks of the cache.
+      <<: *needs_admin
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Disks'}}}
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/disks/drain:
+    post:
+      operationId: drainDisk
+      summary: Take a cache disk out of service, so that it can be unmounted.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [directory]
+              properties:
+                directory: {type: string, minLength: 1}
+                grace_ms: {type: integer, minimum: 0, maximum: 3600000}
+      responses:
+        '200':
+          description: The disk can be unmounted.
+          content: {application/json: {schema: {$ref: '#/components/schemas/DrainedDisk'}}}
+        '202':
+          description: The drain continues. Repeat the request to wait for it.
+          content: {application/json: {schema: {$ref: '#/components/schemas/DrainedDisk'}}}
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/disks/attach:
+    post:
+      operationId: attachDisk
+      summary: Test a cache disk that is out of service, discard its objects, and use it.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [directory]
+              properties:
+                directory: {type: string, minLength: 1}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Disk'}}}
+        '501': *error
+        <<: *common_errors
+
   /api/v1/version:
     get:
       operationId: version
@@ -1156,6 +1216,30 @@ components:
               path_b64: {type: string}
               kind: {type: string, enum: [file, listing]}
               reads: {type: integer, minimum: 0}
+    Disk:
+      type: object
+      additionalProperties: false
+      required: [directory, state, reason, objects, used_bytes, capacity_bytes]
+      properties:
+        directory: {type: string}
+        state: {type: string, enum: [serving, suspended, draining, drained, fenced, absent]}
+        reason: {type: string}
+        objects: {type: integer, minimum: 0}
+        used_bytes: {type: integer, minimum: 0}
+        capacity_bytes: {type: integer, minimum: 0}
+    Disks:
+      type: object
+      additionalProperties: false
+      required: [disks]
+      properties:
+        disks: {type: array, items: {$ref: '#/components/schemas/Disk'}}
+    DrainedDisk:
+      type: object
+      additionalProperties: false
+      required: [can_unmount, disk]
+      properties:
+        can_unmount: {type: boolean}
+        disk: {$ref: '#/components/schemas/Disk'}
     WarmReport:
       type: object
       additionalProperties: false

@@ -74,7 +74,7 @@ TEST(CommandPages, EveryCommandHasHelpWithExamples) {
     EXPECT_EQ(run(help_command).out, outcome.out) << "help " << name;
   }
   EXPECT_EQ(run({"help"}).out, run({"--help"}).out);
-  for (const char* group : {"cache", "config"}) EXPECT_EQ(run({group, "--help"}).code, 0) << group;
+  for (const char* group : {"cache", "disk", "config"}) EXPECT_EQ(run({group, "--help"}).code, 0) << group;
 }
 
 class CommandJson : public CommandLineTest {
@@ -85,7 +85,7 @@ class CommandJson : public CommandLineTest {
   }
 };
 
-// Sample arguments for each command. `serve` does not exit by itself, so tests/http checks its JSON.
+// Sample arguments for each command. tests/http checks the JSON of `serve` and of `disk`, which needs a server.
 const std::map<std::string, std::string>& sample_arguments() {
   static const std::map<std::string, std::string> all = {
       {"ls", "/d"},
@@ -111,6 +111,9 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"cache top", ""},
       {"cache warm", ""},
       {"cache purge", "--account d"},
+      {"disk list", ""},
+      {"disk drain", ""},
+      {"disk attach", ""},
       {"config check", ""},
       {"config show", ""},
       {"config schema", ""},
@@ -129,7 +132,7 @@ TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
   const std::vector<std::string> names = all_commands();
   EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), sample_arguments().size());
   for (const std::string& name : names) {
-    if (name == "serve") continue;
+    if (name == "serve" || name.starts_with("disk ")) continue;
     const auto arguments = sample_arguments().find(name);
     ASSERT_NE(arguments, sample_arguments().end()) << name << " has no example in this test";
     std::filesystem::remove_all(dir_.file("new"));

@@ -45,6 +45,7 @@ namespace detail {
 
 inline void exec_program(const std::vector<std::string>& arguments, const RunOptions& options) {
   ::unsetenv("RAGFS_CONFIG");
+  ::unsetenv("RAGFS_SERVER");
   ::unsetenv("NO_COLOR");
   ::setenv("TERM", "xterm", 1);
   ::setenv("TZ", "UTC", 1);
