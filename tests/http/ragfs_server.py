@@ -23,11 +23,12 @@ class Server:
 
     `server`, `cache` and `mounts` are YAML for the configuration file. `before(home)` runs before the start.
     `home_arguments` are command-line arguments in which HOME stands for the temporary directory.
+    `prefix` is a command that runs the server.
     If the server fails to start, `url` is empty and `start_error` holds its standard error.
     """
 
     def __init__(self, server="", arguments=(), environment=None, cache="{}", mounts="", before=None,
-                 home_arguments=()):
+                 home_arguments=(), prefix=()):
         self.folder = tempfile.TemporaryDirectory(prefix="ragfs-http-")
         self.home = Path(self.folder.name)
         self.data = self.home / "data"
@@ -44,7 +45,7 @@ class Server:
         arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")
         self.process = subprocess.Popen(
-            [BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments], stdin=subprocess.DEVNULL,
+            [*prefix, BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments], stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=self.errors, env={**os.environ, **(environment or {})})
         first_line = self.process.stdout.readline()
         if not first_line:

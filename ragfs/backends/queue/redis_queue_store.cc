@@ -128,7 +128,10 @@ end
 return 1
 )lua";
 
-std::unexpected<Error> io_error(const Error& error) { return fail(ErrorCode::io, "queues in Redis: " + error.text()); }
+std::unexpected<Error> io_error(const Error& error) {
+  if (error.code == ErrorCode::too_large) return std::unexpected(error);  // concerns one message, not the server
+  return fail(ErrorCode::io, "queues in Redis: " + error.text());
+}
 
 int64_t now_secs() { return Clock::system().wall_ns() / kNsPerSec; }
 

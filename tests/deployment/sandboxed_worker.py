@@ -1,0 +1,36 @@
+"""Runs calls on ragfs_python in a sandbox, and prints the results.
+
+Argument: JSON with the restrictions of sandbox.py and the constructor's keyword arguments. Standard input and output
+are JSON lists of [method, arguments...] and of results. The data of `write` is a string or a number of bytes.
+"""
+
+import json
+import sys
+
+import oracle
+import sandbox
+
+oracle.stand_in_for_openviking()
+import ragfs_python  # noqa: E402
+
+
+def invoke(client, method: str, *arguments):
+    if method == "write":
+        data = arguments[1]
+        arguments = (arguments[0], b"x" * data if isinstance(data, int) else data.encode(), *arguments[2:])
+    try:
+        value = getattr(client, method)(*arguments)
+    except Exception as error:  # an exception is a result too
+        return {"error": type(error).__name__, "message": str(error)}
+    return value.decode() if isinstance(value, bytes) else value
+
+
+def main() -> None:
+    restrictions, options = json.loads(sys.argv[1])
+    calls = json.load(sys.stdin)
+    sandbox.restrict(restrictions)
+    client = ragfs_python.RAGFSBindingClient(**options)
+    print(json.dumps([invoke(client, *call) for call in calls]))
+
+
+main()
