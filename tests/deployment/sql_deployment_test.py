@@ -141,8 +141,8 @@ def test_mariadb_users_need_no_ddl_rights(tmp_path):
 def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
     with mariadb_server(tmp_path, "--max-allowed-packet=1M") as mariadb:
         results, _ = python_calls([["mount", "sqlfs", "/s", mariadb.sql], ["write", "/s/f", "old"],
-                                   ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 20) - 4096], ["mkdir", "/s/d"],
-                                   ["read", "/s/f"]])
+                                   ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 20) - 4096],
+                                   ["mkdir", "/s/d"], ["read", "/s/f"]])
         assert errors(results) == [results[2]] and "max_allowed_packet of 1048576" in results[2]["message"]
         assert results[-1] == "old"
         mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {mariadb.sql}}}\n"

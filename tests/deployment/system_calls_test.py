@@ -29,7 +29,8 @@ def test_the_cli_needs_no_optional_call(tmp_path, error):
     (data / "link").symlink_to("d/../d")
     give_to_nobody(tmp_path)
     options = {"restrictions": ["nobody", *without_optional_calls(error)]}
-    script = "write /link/old new\nmkdir -p /a/b\ncp /d/old /a/b/c\nmv /a /e\ncp -r /many /more\nrm -r /many\ncat /e/b/c\n"
+    script = "\n".join(["write /link/old new", "mkdir -p /a/b", "cp /d/old /a/b/c", "mv /a /e", "cp -r /many /more",
+                        "rm -r /many", "cat /e/b/c", ""])
     assert succeeds("--root", data, "shell", stdin=script, **options) == "new"
     assert read_files(data) == {"d/old": "new", "d/fixed": "fixed", "e/b/c": "new",
                                 **{f"more/{i}": "x" for i in range(20)}}
