@@ -22,26 +22,27 @@ enum class CacheCounter : uint8_t {
   negative_hit,
   bytes_from_cache,
   bytes_from_backend,
-  verify_sampled,           // hits that were compared with the backend
-  verify_mismatch,          // sampled hits that differed and were invalidated
-  prefetch_triggered,       // triggers (reads that predict further reads) that started a prefetch
-  prefetch_filled,          // entries that were prefetched
-  prefetch_hit,             // prefetched entries that were then read
-  prefetch_waste,           // prefetched entries that were evicted, changed or timed out unread
-  prefetch_dropped,         // tasks dropped: full queue, exhausted byte budget, or shutdown
-  prefetch_cooldown,        // triggers skipped during their cooldown
-  prefetch_throttled,       // triggers skipped because the read rate was high
-  prefetch_low_yield,       // triggers skipped because similar prefetches were rarely used
-  prefetch_failed,          // failed backend reads of prefetches
-  bypass,                   // calls that skipped the cache: by policy, on request, or because it is off
-  stale_record,             // entries rejected by a path record
-  stale_generation,         // entries rejected by a subtree record
-  stale_epoch,              // entries of another epoch
-  expired,                  // entries past their expiry time
-  mutation_running,         // entries rejected because a mutation was running
-  damaged,                  // entries dropped because they were corrupt or belonged to another path
-  fill,                     // entries stored after a miss
-  fill_superseded,          // fills skipped because a mutation came between the read and the put
+  verify_sampled,      // hits that were compared with the backend
+  verify_mismatch,     // sampled hits that differed and were invalidated
+  prefetch_triggered,  // triggers (reads that predict further reads) that started a prefetch
+  prefetch_filled,     // entries that were prefetched
+  prefetch_hit,        // prefetched entries that were then read
+  prefetch_waste,      // prefetched entries that were evicted, changed or timed out unread
+  prefetch_dropped,    // tasks dropped: full queue, exhausted byte budget, or shutdown
+  prefetch_cooldown,   // triggers skipped during their cooldown
+  prefetch_throttled,  // triggers skipped because the read rate was high
+  prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
+  prefetch_failed,     // failed backend reads of prefetches
+  bypass,              // calls that skipped the cache: by policy, on request, or because it is off
+  stale_record,        // entries rejected by a path record
+  stale_generation,    // entries rejected by a subtree record
+  stale_epoch,         // entries of another epoch
+  expired,             // entries past their expiry time
+  mutation_running,    // entries rejected because a mutation was running
+  damaged,             // entries dropped because they were corrupt or belonged to another path
+  fill,                // entries stored after a miss
+  // Fills skipped because a mutation came between the read and the put.
+  inflight_fill_aborted_by_mutation,
   fill_failed,              // fills that the provider did not store
   set,                      // successful write-through puts
   set_failed,               // failed write-through puts
@@ -94,7 +95,7 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "mutation_running",
     "damaged",
     "fill",
-    "fill_superseded",
+    "inflight_fill_aborted_by_mutation",
     "fill_failed",
     "set",
     "set_failed",

@@ -98,7 +98,7 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
   count("inflight_leader", sum_flights(&InflightCounts::leaders));
   count("inflight_follower", followers);
-  count("inflight_saved", followers - std::min(followers, timeouts));
+  count("inflight_backend_saved", followers - std::min(followers, timeouts));
   count("inflight_timeout", timeouts);
   count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
   count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));

@@ -322,7 +322,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (!EpochState::is_active(fill.epoch)) return;
   const Observation records = observe_since(at, kind, fill.sequence());
   const bool outdated = records.changed_since(fill.sequence());
-  if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::fill_superseded);
+  if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
   info.epoch = fill.epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
