@@ -23,3 +23,6 @@ ragfs_only_with(GIT ragfs_python SOURCES bind_git.cc)
 
 # The wheel (pyproject.toml).
 install(TARGETS ragfs_python LIBRARY DESTINATION . COMPONENT python EXCLUDE_FROM_ALL)
+if(RAGFS_WHEEL)
+  install(TARGETS ragfs RUNTIME DESTINATION ${SKBUILD_SCRIPTS_DIR} COMPONENT python EXCLUDE_FROM_ALL)
+endif()
