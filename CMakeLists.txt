@@ -27,6 +27,7 @@ ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
 ragfs_library(clients_redis ragfs/clients/redis FEATURE REDIS DEPS ragfs_base PkgConfig::HIREDIS PkgConfig::OPENSSL)
 ragfs_library(clients_s3 ragfs/clients/s3 FEATURE S3 DEPS ragfs_base PkgConfig::OPENSSL PkgConfig::S3)
+ragfs_library(clients_dynamic ragfs/clients/dynamic DEPS ragfs_base ${CMAKE_DL_LIBS})
 ragfs_library(clients_sql ragfs/clients/sql DEPS ragfs_base PkgConfig::SQLITE)
 ragfs_only_with(POSTGRES ragfs_clients_sql SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
 ragfs_only_with(MARIADB ragfs_clients_sql SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
@@ -40,7 +41,8 @@ ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
 ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_clients_sql)
 ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql ragfs_json)
-ragfs_only_with(REDIS ragfs_backends_queue SOURCES ragfs/backends/queue/redis_queue_store.cc DEPS ragfs_clients_redis)
+ragfs_only_with(REDIS ragfs_backends_queue DEPS ragfs_clients_redis ragfs_clients_dynamic
+                SOURCES ragfs/backends/queue/redis_queue_store.cc ragfs/backends/queue/library_commands.cc)
 ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_locks ragfs_clients_s3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
 
@@ -57,6 +59,7 @@ ragfs_library(store_tiering ragfs/store/tiering PROFILE hot DEPS ragfs_store_mem
 ragfs_library(plugin_host plugins/host DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
 ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs_cache ragfs_store_tiering)
 ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
+ragfs_library(providers_dynamic ragfs/providers/dynamic DEPS ragfs_cache ragfs_clients_dynamic)
 ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host ragfs_store_disk)
 ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache ragfs_clients_redis)
 
@@ -69,7 +72,7 @@ ragfs_library(runtime ragfs/runtime PROFILE cold
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
-                   PkgConfig::PROMETHEUS)
+                   ragfs_providers_dynamic PkgConfig::PROMETHEUS)
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)

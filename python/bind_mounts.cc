@@ -14,6 +14,18 @@ namespace {
 
 using py::arg;
 
+// Writes an informational line to OpenViking's log, even at its default level WARNING. Does nothing if the application
+// has no log handler.
+void announce(const std::string& line) {
+  if (line.empty()) return;
+  const py::module_ logging = py::module_::import("logging");
+  const py::object logger = logging.attr("getLogger")("openviking.ragfs_python");
+  if (!py::bool_(logger.attr("hasHandlers")()) || !py::bool_(logger.attr("isEnabledFor")(logging.attr("WARNING"))))
+    return;
+  logger.attr("handle")(
+      logger.attr("makeRecord")(logger.attr("name"), logging.attr("INFO"), "", 0, line, py::tuple(), py::none()));
+}
+
 // An operation and its name in upstream's statistics.
 struct ReportedOperation {
   const char* name;
@@ -252,7 +264,7 @@ void bind_mount_calls(ClientClass& type) {
         const std::string name(text_of(fstype, "fstype"));
         const std::string path_text(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
-        value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
+        announce(value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); })));
         return message_dict(fmt::format("mounted {} at {}", name, path_text));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());

@@ -10,6 +10,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
 #include "python/bind.h"
+#include "ragfs/build_config.h"
 
 namespace ragfs::python {
 namespace {
@@ -63,6 +64,7 @@ PYBIND11_MODULE(ragfs_python, module) {
   namespace py = pybind11;
   namespace rp = ragfs::python;
   module.doc() = "RAGFS in C++, with the interface of OpenViking's ragfs_python.";
+  module.attr("__ragfs_version__") = RAGFS_VERSION;  // distinguishes this module from upstream's
   rp::ClientClass type(module, "RAGFSBindingClient");
   type.def(py::init(&rp::make_client), py::arg("config_path") = py::none(), py::arg("config") = py::none(),
            py::arg("git_config_path") = py::none());

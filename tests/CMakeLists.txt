@@ -56,7 +56,7 @@ ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
 ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
-ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
+ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host ragfs_openviking)
 ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)

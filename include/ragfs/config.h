@@ -80,6 +80,7 @@ struct QueueSection {
   int64_t visibility_timeout_sec = 0;
   int64_t busy_timeout_ms = 5'000;
   std::optional<std::string> service_name;  // not in the file; replaces CacheConfig::name_space in Redis keys
+  bool through_library = false;  // not in the file; with in_redis, send the commands through CacheConfig::dynamic
   friend bool operator==(const QueueSection&, const QueueSection&) = default;
 };
 
@@ -99,6 +100,9 @@ struct MountConfig {
   std::string warm = "verify";           // entries cached by earlier runs: verify, trust
   bool cached_walks = true;              // tree and glob use cached listings
   std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
+
+  // Not in the file: more subtrees that are never cached, relative to the mount point.
+  std::vector<std::string> bypass_prefixes;
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
@@ -168,6 +172,8 @@ struct RedisSection {
   std::string hash_tag;  // cluster: "" = keys are spread over all slots
   int64_t pool_size = 32;
   int64_t connect_timeout_ms = 1000;
+  std::optional<int64_t> command_timeout_ms;   // overrides CacheConfig::operation_timeout_ms
+  std::optional<int64_t> default_ttl_seconds;  // overrides CacheConfig::default_ttl_seconds
   int64_t max_batch_keys = 512;
   uint64_t max_batch_bytes = 4ULL << 20;
   bool read_from_replica = false;
@@ -222,9 +228,16 @@ struct YuanrongSection {
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
+// A library with OpenViking's provider interface (docs/openviking.md).
+struct DynamicSection {
+  std::string library;
+  std::string params_file;   // a JSON object for the library; "" = none
+  std::string given_params;  // not in the file; that object as text. It overrides params_file and is never printed.
+};
+
 struct CacheConfig {
   bool enabled = true;
-  std::string provider = "embedded";  // embedded, redis, mooncake, yuanrong, disabled
+  std::string provider = "embedded";  // embedded, redis, mooncake, yuanrong, dynamic, disabled
   // Set by programs only, for Ragfs::open(). Replaces `provider`. RAGFS shares ownership, and closes the provider when
   // the last user of the namespace closes.
   std::shared_ptr<CacheProvider> custom_provider;
@@ -257,16 +270,19 @@ struct CacheConfig {
   RedisSection redis;
   MooncakeSection mooncake;
   YuanrongSection yuanrong;
+  DynamicSection dynamic;
 
-  // Returns operation_timeout_ms, or the provider's default.
+  // These return the provider's override if it is set, else the value above, else the provider's default.
   int64_t effective_operation_timeout_ms() const;
+  int64_t effective_ttl_seconds() const;
 };
 
-// The source of the root key. If neither field is set, files are stored unencrypted.
+// The source of the root key. If no field is set, files are stored unencrypted.
 struct EncryptionConfig {
   std::string root_key_env;
   std::string root_key_file;
-  bool given() const { return !root_key_env.empty() || !root_key_file.empty(); }
+  std::string key_service;  // not in the file; the service that an ov.conf names, which only OpenViking can use
+  bool given() const { return !root_key_env.empty() || !root_key_file.empty() || !key_service.empty(); }
 };
 
 struct PathLockConfig {
@@ -334,11 +350,12 @@ struct Config {
   ServerConfig server;
   PythonConfig python;
 
-  // These fields are not configuration keys. The parser fills in the first three.
+  // These fields are not configuration keys. The parser fills in the first four.
   std::string source;                        // the file name; "" = built by a program
   std::map<std::string, FieldPlace> places;  // by field path, "storage.agfs.mounts[0].path"
   std::vector<std::string> warnings;
-  bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
+  std::vector<std::string> command_warnings;  // those of `warnings` that do not apply to the Python module
+  bool mounts_come_later = false;             // the program mounts at run time, so `mounts` may be empty
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;

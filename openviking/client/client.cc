@@ -5,6 +5,7 @@
 
 #include "openviking/client/client_metrics.h"
 #include "openviking/client/module_log.h"
+#include "openviking/client/upstream_cache.h"
 #include "ragfs/base/features.h"
 #include "ragfs/runtime/factories.h"
 
@@ -30,17 +31,21 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
       return std::unexpected(std::move(configured.error()));
   }
   for (const std::string& warning : options.warnings) warn(warning);
-  if (options.redis && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
+  if (options.has_redis() && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
+  if (options.runtime && options.runtime->enabled) {
+    if (const auto invalidated = invalidate_upstream_entries(*options.runtime); !invalidated) {
+      if (invalidated.error().code == ErrorCode::config) return provider_init_error(invalidated.error().text());
+      warn("cannot invalidate the entries of OpenViking's own module: " + invalidated.error().text() +
+           ". Empty the cache before you return to that module.");
+    }
+  }
   // The mounts and locks in the RAGFS_CONFIG file apply only to the ragfs command.
   Config config = options.config;
   config.mounts.clear();
   config.pathlock = options.pathlock;
-  auto instance = Instance::create(std::move(config), options.keys, options.redis ? &*options.redis : nullptr);
+  auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr);
   if (!instance) return provider_init_error(instance.error().text());
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
-  if (client->mounts_.caches() && client->options_.config.cache.provider == "dynamic") {
-    return provider_init_error("provider libraries are not loaded by this build; use the provider embedded or redis");
-  }
   if (const std::optional<S3Section>& s3 = client->options_.git.s3) {
     MountConfig mount;
     mount.type = "s3fs";

@@ -7,7 +7,9 @@
 #include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
+#include "ragfs/build_config.h"
 #include "ragfs/encryption/encrypted_file_system.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -25,13 +27,19 @@ Result<void> make_guard_file(FileSystem& file_system) {
   return is_harmless ? Result<void>() : created;
 }
 
+// docs/python.md describes the modes. A cached mount has warnings only if its hits must be revalidated.
+std::string_view consistency_mode(const AttachReport& report) {
+  if (!report.cached) return "uncached";
+  return report.warnings.empty() ? "single-writer" : "revalidated";
+}
+
 }  // namespace
 
 ClientMounts::ClientMounts(Instance& instance, const Options& options)
     : instance_(instance),
+      options_(options),
       resolver_(instance.table()),
       encrypts_(options.keys != nullptr),
-      has_redis_(options.redis.has_value()),
       caches_(options.cache_enabled && options.config.cache.provider != "disabled") {}
 
 Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json& parameters) const {
@@ -41,10 +49,12 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
   const Result<Durability> durability = parse_durability(config.durability);
   if (!durability) return std::unexpected(durability.error());
-  if (auto parsed = parse_mount_parameters(parameters, has_redis_, config); !parsed) {
+  if (auto parsed = parse_mount_parameters(parameters, options_.runtime.has_value(), config); !parsed) {
     return std::unexpected(std::move(parsed.error()));
   }
-  auto backend = instance_.open_backend(config);
+  config.queue.through_library = config.queue.in_redis && !options_.has_redis();
+  auto backend =
+      config.queue.through_library ? open_backend(config, *options_.runtime) : instance_.open_backend(config);
   if (!backend) return std::unexpected(std::move(backend.error()));
   const FileSystemTraits& traits = (*backend)->traits();
   if (const auto supported = check_durability(traits, *durability); !supported) {
@@ -55,7 +65,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   return OpenedMount{&config, *std::move(backend), IdentityLocation()};
 }
 
-ClientResult<void> ClientMounts::attach(const OpenedMount& mount) {
+ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   std::vector<std::string> warnings;
   if (auto started = instance_.start_cache(mount, configured_log(), warnings); !started) {
     return provider_init_error(started.error().text());
@@ -79,11 +89,14 @@ ClientResult<void> ClientMounts::attach(const OpenedMount& mount) {
     for (const std::string& warning : report.warnings) warn(warning);
   }
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
-  return {};
+  if (mount.backend->traits().control) return "";
+  return fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
+                     mount.config->path, mount.config->type, report.cached ? instance_.cache_report().provider : "none",
+                     consistency_mode(report));
 }
 
-ClientResult<void> ClientMounts::mount(const std::string& type, const std::string& path,
-                                       const nlohmann::json& parameters) {
+ClientResult<std::string> ClientMounts::mount(const std::string& type, const std::string& path,
+                                              const nlohmann::json& parameters) {
   const std::string_view text = trim_path(path);
   if (has_dot_dot(text)) return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
   const auto mount_path = Path::parse(text);
@@ -97,6 +110,8 @@ ClientResult<void> ClientMounts::mount(const std::string& type, const std::strin
   config.path = mount_path->text();
   config.type = type;
   config.cache = caches_;
+  config.bypass_prefixes = options_.bypass_prefixes;
+  if (options_.cached_traversal) config.cached_grep = true;
   const Result<OpenedMount> opened = open(config, parameters);
   if (!opened) return std::unexpected(to_client_error(opened.error(), type, ClientOp::other));
   if (!opened->backend->traits().control && !encrypts_) {

@@ -20,10 +20,12 @@ namespace ragfs::openviking {
 
 class ClientMounts {
  public:
+  // Both arguments must outlive this object.
   ClientMounts(Instance& instance, const Options& options);
 
-  // `parameters` must be an object.
-  ClientResult<void> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
+  // `parameters` must be an object. Returns a line for the log that names the module, the cache provider and the
+  // consistency mode, or "" for a control backend.
+  ClientResult<std::string> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
   ClientResult<void> unmount(const std::string& path);
   // Path and type of each mount, sorted by path.
   std::vector<std::pair<std::string, std::string>> list() const;
@@ -32,19 +34,18 @@ class ClientMounts {
   // Invalidates the cached objects at and below `path`.
   ClientResult<void> invalidate(std::string_view path);
 
-  // Whether new mounts are cached.
-  bool caches() const { return caches_; }
+  // Later mounts are not cached.
   void stop_caching() { caches_ = false; }
 
  private:
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
-  ClientResult<void> attach(const OpenedMount& mount);
+  ClientResult<std::string> attach(const OpenedMount& mount);
 
   Instance& instance_;
+  const Options& options_;
   const PathResolver resolver_;
   const bool encrypts_;
-  const bool has_redis_;
   std::atomic<bool> caches_;
 };
 

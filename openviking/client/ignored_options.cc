@@ -77,6 +77,7 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   if (enabled || cache.value("runtime_enabled", Json()) == true) {
     used.emplace_back("provider");
     if (provider.is_null() || provider == "redis") used.emplace_back("redis");
+    if (provider == "dynamic") used.emplace_back("dynamic");
   }
   // Whether these two take effect depends on RAGFS_CONFIG; parse_options() checks them.
   used.insert(used.end(), {"max_file_size_bytes", "bypass_prefixes"});

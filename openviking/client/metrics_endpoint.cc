@@ -1,6 +1,7 @@
 #include "openviking/client/metrics_endpoint.h"
 
 #include <arpa/inet.h>
+#include <dlfcn.h>
 #include <fmt/format.h>
 #include <prometheus/collectable.h>
 #include <prometheus/exposer.h>
@@ -56,6 +57,14 @@ std::optional<std::string> listening_ports_option(const std::string& address) {
   return ipv6 ? fmt::format("[{}]:{}", host, port) : fmt::format("{}:{}", host, port);
 }
 
+// Without IPv6, CivetWeb rejects an IPv6 address like one that is in use, and listens only on IPv4 for "::".
+bool civetweb_lacks_ipv6() {
+  constexpr unsigned kFeatureIpv6 = 8;  // MG_FEATURES_IPV6
+  // Looked up by name, because prometheus-cpp may contain its own hidden copy of CivetWeb.
+  const auto check_feature = reinterpret_cast<unsigned (*)(unsigned)>(::dlsym(RTLD_DEFAULT, "mg_check_feature"));
+  return check_feature != nullptr && check_feature(kFeatureIpv6) == 0;
+}
+
 // Maps each listening TCP socket of this process to its port.
 std::map<int, int> listening_sockets() {
   std::map<int, int> ports;
@@ -90,6 +99,11 @@ Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string
                                                                std::function<MetricsPage()> collect) {
   const std::optional<std::string> ports = listening_ports_option(address);
   if (!ports) return fail(ErrorCode::config, fmt::format("invalid address \"{}\"; expected IP:PORT", address));
+  if ((ports->starts_with('[') || ports->starts_with('+')) && civetweb_lacks_ipv6()) {
+    return fail(ErrorCode::config, fmt::format("cannot listen on {}, because this system's CivetWeb library was built "
+                                               "without IPv6; use an IPv4 address",
+                                               address));
+  }
   auto server = std::make_unique<Server>();
   server->collector = std::make_shared<PageCollector>(std::move(collect));
   const std::map<int, int> sockets_before = listening_sockets();

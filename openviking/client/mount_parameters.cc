@@ -138,9 +138,9 @@ std::string_view kind_of(const Json& value) {
 
 }  // namespace
 
-Result<void> parse_mount_parameters(const Json& parameters, bool has_redis, MountConfig& mount) {
+Result<void> parse_mount_parameters(const Json& parameters, bool has_runtime, MountConfig& mount) {
   const std::string& type = mount.type;
-  if (type == "queuefs" && has_redis && parameters.value("backend", Json()) == "cache") {
+  if (type == "queuefs" && has_runtime && parameters.value("backend", Json()) == "cache") {
     return parse_redis_queuefs(parameters, mount.queue);
   }
   if (const auto backups = parameters.find("backups"); backups != parameters.end()) {

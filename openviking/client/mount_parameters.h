@@ -9,8 +9,8 @@
 
 namespace ragfs::openviking {
 
-// Fills the backend's section of `mount`, whose type must be set. `has_redis` allows queues in Redis.
+// Fills the backend's section of `mount`, whose type must be set. `has_runtime` allows the queue backend `cache`.
 // Errors, worded as upstream's: plugin (unknown type, no directory); config (invalid parameter).
-Result<void> parse_mount_parameters(const nlohmann::json& parameters, bool has_redis, MountConfig& mount);
+Result<void> parse_mount_parameters(const nlohmann::json& parameters, bool has_runtime, MountConfig& mount);
 
 }  // namespace ragfs::openviking

@@ -16,7 +16,8 @@
 
 #include "openviking/client/ignored_options.h"
 #include "ragfs/base/features.h"
-#include "ragfs/config/loader.h"
+#include "ragfs/config/ov_conf.h"
+#include "ragfs/config/overlay.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/runtime/factories.h"
@@ -60,7 +61,15 @@ bool read_field(const Json& section, const char* key, T& out) {
   return true;
 }
 
-ClientResult<void> parse_redis(const Json& redis, CacheConfig& cache) {
+// OpenViking has no upper limits, so a larger value must not be an error.
+void limit_value(std::string_view key, int64_t& value, int64_t limit, Options& options) {
+  if (value <= limit) return;
+  options.warnings.push_back(fmt::format("{} is reduced from {} to the limit of {}", key, value, limit));
+  value = limit;
+}
+
+ClientResult<void> parse_redis(const Json& redis, Options& options) {
+  CacheConfig& cache = options.config.cache;
   constexpr std::array<std::string_view, 15> kKnown = {"mode",
                                                        "endpoints",
                                                        "username",
@@ -97,6 +106,10 @@ ClientResult<void> parse_redis(const Json& redis, CacheConfig& cache) {
                      read_field(redis, "default_ttl_seconds", cache.default_ttl_seconds) &&
                      read_field(redis, "tls_insecure_skip_verify", out.tls_insecure_skip_verify);
   if (!valid) return bad_cache("a field of cache.redis has the wrong type");
+  limit_value("cache.redis.pool_size", out.pool_size, 1024, options);
+  limit_value("cache.redis.connect_timeout_ms", out.connect_timeout_ms, 60'000, options);
+  limit_value("cache.redis.command_timeout_ms", command_timeout_ms, 60'000, options);
+  limit_value("cache.redis.default_ttl_seconds", cache.default_ttl_seconds, 315'360'000, options);
   cache.operation_timeout_ms = command_timeout_ms;
   return {};
 }
@@ -105,11 +118,15 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
   std::string provider = "redis";
   if (!read_field(section, "provider", provider)) return bad_cache("provider must be a string");
   if (provider == "dynamic") {
-    const Json dynamic = section.value("dynamic", Json::object());
+    Json dynamic = section.value("dynamic", Json::object());
     std::string library;
     if (!dynamic.is_object() || !read_field(dynamic, "library", library) || library.empty()) {
       return bad_cache("cache dynamic provider library must not be empty");
     }
+    dynamic.erase("library");
+    options.config.cache.dynamic = {.library = library,
+                                    .given_params = dynamic.dump(-1, ' ', false, Json::error_handler_t::replace)};
+    options.config.cache.default_ttl_seconds = kOpenVikingTtlSeconds;
   } else if (provider != "redis" && std::ranges::count(known_providers(), provider_name(provider)) == 0) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
   }
@@ -129,6 +146,7 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
     return bad_cache("max_file_size_bytes must be a positive integer");
   }
+  limit_value("cache.max_file_size_bytes", max_file_size, int64_t{1} << 30, options);
   options.config.cache.max_file_size_bytes = static_cast<uint64_t>(max_file_size);
   std::string traversal = "backend";
   if (!read_field(section, "traversal_mode", traversal)) return bad_cache("traversal_mode must be a string");
@@ -136,15 +154,18 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
     return bad_cache(
         fmt::format("unsupported cachefs.traversal_mode: {}; expected backend or cached_traversal", traversal));
   }
-  if (!read_field(section, "bypass_prefixes", options.config.cache.bypass_prefixes)) {
+  options.cached_traversal = traversal == "cached_traversal";
+  if (!read_field(section, "bypass_prefixes", options.bypass_prefixes)) {
     return bad_cache("bypass_prefixes must be an array of strings");
   }
+  options.bypass_prefixes = normalize_bypass_prefixes(options.bypass_prefixes);
+  options.config.cache.bypass_prefixes = options.bypass_prefixes;
   const bool uses_provider = options.cache_enabled || runtime_enabled;
   if (uses_provider) {
     if (auto parsed = parse_provider(section, options); !parsed) return parsed;
   }
   if (section.contains("redis")) {
-    if (auto parsed = parse_redis(section["redis"], options.config.cache); !parsed) return parsed;
+    if (auto parsed = parse_redis(section["redis"], options); !parsed) return parsed;
   }
   const std::string& mode = options.config.cache.redis.mode;
   const bool uses_redis = uses_provider && options.config.cache.provider == "redis";
@@ -152,7 +173,10 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
     return provider_init_error(fmt::format(
         "invalid cache argument: unsupported Redis mode {}; expected standalone, cluster, or sentinel", mode));
   }
-  if (uses_redis) options.redis = options.config.cache;
+  if (uses_redis || options.config.cache.provider == "dynamic") {
+    options.runtime = options.config.cache;
+    options.runtime->enabled = options.cache_enabled;
+  }
   return {};
 }
 
@@ -222,7 +246,8 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
 }
 
 ClientResult<void> parse_ov_conf_encryption(const Json& file, const std::string& path, Options& options) {
-  if (file.value("/encryption/enabled"_json_pointer, Json()) != Json(true)) return {};
+  // OpenViking fetches the key from its provider and passes it to the constructor.
+  if (options.keys != nullptr || file.value("/encryption/enabled"_json_pointer, Json()) != Json(true)) return {};
   const std::string provider = file.value("/encryption/provider"_json_pointer, "local");
   if (provider != "local") {
     return bad_config(
@@ -296,6 +321,9 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
         "storage.agfs.cachefs.backend=cache");
   }
   warn_about_ov_conf(file, agfs, path, options);
+  // Otherwise only the first worker process could write.
+  const Json workers = file.value("/server/workers"_json_pointer, Json());
+  options.config.cache.shared = workers.is_number() && workers > 1;
   const bool has_cache = file.contains("cache") || config.contains("cache");
   if (!config.contains("pathlock") && agfs.contains("pathlock")) {
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
@@ -311,31 +339,12 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   return parse_cache(section, options);
 }
 
-// The cache section of RAGFS_CONFIG selects the provider. Limits that it does not set keep OpenViking's values.
-void merge_cache(Config& file_config, Options& options) {
-  const CacheConfig& requested = options.config.cache;
-  const CacheConfig defaults;
-  const auto merge = [&](const std::string& key, auto member) {
-    if (!file_config.places.contains("storage.agfs.cache." + key)) file_config.cache.*member = requested.*member;
-    if (requested.*member == defaults.*member || requested.*member == file_config.cache.*member) return;
-    options.warnings.push_back(fmt::format("cache.{} is ignored, because {} sets it too", key, file_config.source));
-  };
-  merge("max_file_size_bytes", &CacheConfig::max_file_size_bytes);
-  merge("bypass_prefixes", &CacheConfig::bypass_prefixes);
-  if (options.cache_enabled &&
-      (requested.provider != "embedded" || file_config.cache.provider != "embedded" || !file_config.cache.enabled)) {
-    options.warnings.push_back(
-        fmt::format("cache.provider {} and its parameters are not used for files, because {} configures the cache",
-                    requested.provider, file_config.source));
-  }
-  options.cache_enabled = file_config.cache.enabled;
-}
-
-// Reads the YAML file that RAGFS_CONFIG names. Its cache settings take precedence over OpenViking's.
+// Merges the YAML file that RAGFS_CONFIG names into `options`.
 ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
-  auto file_config = load_config(path, MountsNeeded::no);
+  options.config.cache.enabled = options.cache_enabled;
+  auto file_config = load_overlay(path, options.config.cache);
   if (!file_config) return bad_config(fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
   const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
   options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
@@ -350,12 +359,11 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
     return bad_config(fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
                                   file_config->place("storage.agfs.cache.namespace"), service_name));
   }
-  if (has_service_name) file_config->cache.name_space = service_name;
-  if (sets_key("storage.agfs.cache")) {
-    merge_cache(*file_config, options);
-  } else {
-    file_config->cache = options.config.cache;
+  if (options.cache_enabled && file_config->cache.provider != options.config.cache.provider) {
+    options.warnings.push_back(fmt::format("cache.provider {} is not used for files, because {} selects {}",
+                                           options.config.cache.provider, path, file_config->cache.provider));
   }
+  options.cache_enabled = file_config->cache.enabled;
   const bool sets_level = sets_key("log.level");
   options.config = std::move(*file_config);
   if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
@@ -375,9 +383,10 @@ void warn_about_cache(Options& options) {
     options.warnings.emplace_back(
         "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");
   }
-  if (!options.redis) return;
+  if (!options.has_redis()) return;
   Config redis;
-  redis.cache = *options.redis;
+  redis.cache = *options.runtime;
+  redis.cache.enabled = true;
   for (const UnusedKey& key : find_unused_keys(redis)) {
     options.warnings.push_back(key.message.substr(std::string_view("storage.agfs.").size()));
   }
@@ -392,7 +401,7 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   if (has_config || !config_path.empty()) {
     if (!has_config || !config.contains("service_name")) return bad_value("service_name is required");
     const auto service_name = config["service_name"].get<std::string>();
-    options.config.cache.name_space = service_name.empty() ? "openviking-server" : service_name;
+    options.config.cache.name_space = service_name.empty() ? kOpenVikingServiceName : service_name;
   }
   Json sections = has_config ? config : Json::object();
   if (!sections.contains("git") && git_section.is_object()) sections["git"] = git_section;
@@ -411,7 +420,8 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_ragfs_config(has_config, options);
   if (!parsed) return std::unexpected(parsed.error());
-  if (options.pathlock.provider == "cache" && !options.redis) {
+  if (options.pathlock.provider == "cache" && !options.has_redis()) {
+    if (options.runtime) return bad_value("cache-backed PathLock requires cache.provider=redis");
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
   }
   for (std::string& warning : ignored_client_options(sections)) options.warnings.push_back(std::move(warning));

@@ -25,11 +25,17 @@ struct Options {
   Config config;  // its mounts and pathlock sections are not used
   // Upstream's defaults differ from those of config.pathlock, which the module ignores.
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
-  std::optional<LogConfig> log;            // destination of warnings (module_log.h)
-  std::optional<CacheConfig> redis;        // OpenViking's Redis, which also stores locks and queues
+  std::optional<LogConfig> log;  // destination of warnings (module_log.h)
+  // OpenViking's provider, `redis` or `dynamic`, before RAGFS_CONFIG is applied. It also stores locks and queues.
+  // `enabled` says whether OpenViking caches files in it.
+  std::optional<CacheConfig> runtime;
+  std::vector<std::string> bypass_prefixes;  // OpenViking's, which also apply below each mount point
+  bool cached_traversal = false;
   std::shared_ptr<const KeyRing> keys;     // for all mounts except queues; nullptr = no encryption
   GitOptions git;
   std::vector<std::string> warnings;       // about options that have no effect
+
+  bool has_redis() const { return runtime && runtime->provider == "redis"; }
 };
 
 // `config` is null if the caller passed none. `config_path` names ov.conf. An empty path means no file.

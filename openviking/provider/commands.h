@@ -47,6 +47,10 @@ class Commands {
   virtual Result<uint64_t> erase(Keys keys) = 0;
   // Runs INCRBY or a set or list command and returns Redis's reply. words[0] is the command and words[1] the key.
   virtual Result<RespValue> run(const Words& words) = 0;
+  // Runs a Lua script.
+  virtual Result<RespValue> run_script(std::string_view /*source*/, Keys /*keys*/, const Words& /*arguments*/) {
+    return fail(ErrorCode::not_supported, "scripts are supported only with `\"provider\": \"redis\"`");
+  }
 };
 
 }  // namespace ragfs::openviking

@@ -10,8 +10,9 @@
 #include <string_view>
 #include <type_traits>
 
-#include "openviking/provider/provider_api.h"
 #include "ragfs/bytes.h"
+#include "ragfs/clients/dynamic/provider_api.h"
+#include "ragfs/clients/redis/resp_value.h"
 
 namespace ragfs::openviking {
 
@@ -36,6 +37,21 @@ class HostMemory {
     out.present = 1;
     return true;
   }
+  bool copy_out(const redis::RespValue& reply, ScriptValue& out) const {
+    ScriptValue value{};
+    if (reply.type == redis::RespType::integer) {
+      value = {.integer = reply.integer, .kind = kScriptInteger};
+    } else if (reply.is_array()) {
+      Array<ScriptValue> array{};
+      if (!copy_out(std::span(reply.items), array)) return false;
+      value = {.items = array.items, .item_count = array.size, .kind = kScriptArray};
+    } else if (!reply.is_null()) {
+      if (!copy_out(reply.text, value.bytes)) return false;
+      value.kind = kScriptBytes;
+    }
+    out = value;
+    return true;
+  }
   template <typename From, typename Item>
   bool copy_out(std::span<const From> values, Array<Item>& out) const {
     out = {};
@@ -57,6 +73,12 @@ class HostMemory {
     if (buffer.data != nullptr) dealloc_(buffer.data, buffer.size, 1);
   }
   void release(OptionalBuffer& buffer) const { release(buffer.value); }
+  void release(ScriptValue& value) const {
+    release(value.bytes);
+    if (value.items == nullptr) return;
+    for (ScriptValue& item : std::span(value.items, value.item_count)) release(item);
+    dealloc_(reinterpret_cast<uint8_t*>(value.items), value.item_count * sizeof(ScriptValue), alignof(ScriptValue));
+  }
 
   uint8_t* (*const alloc_)(size_t, size_t);
   void (*const dealloc_)(uint8_t*, size_t, size_t);

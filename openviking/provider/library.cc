@@ -8,8 +8,8 @@
 
 #include "openviking/provider/host_memory.h"
 #include "openviking/provider/open_commands.h"
-#include "openviking/provider/provider_api.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/clients/dynamic/provider_api.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -273,12 +273,14 @@ int32_t lmove(void* provider, Slice source, Slice target, uint32_t from_right, u
                  text_into(out));
 }
 
-int32_t execute_script(void* provider, Slice /*id*/, Slice /*source*/, const Slice* /*keys*/, size_t /*key_count*/,
-                       const Slice* /*arguments*/, size_t /*argument_count*/, ScriptValue* /*out*/, Buffer* error) {
-  const auto& self = *static_cast<Provider*>(provider);
-  return report_error(self.memory,
-                      {ErrorCode::not_supported, "scripts are not supported; use OpenViking's built-in redis provider"},
-                      error);
+int32_t execute_script(void* provider, Slice /*id*/, Slice source, const Slice* keys, size_t key_count,
+                       const Slice* arguments, size_t argument_count, ScriptValue* out, Buffer* error) {
+  return call_with_output(
+      provider, error,
+      [&](Commands& commands) {
+        return commands.run_script(text(source), texts(keys, key_count), texts(arguments, argument_count));
+      },
+      [&](const HostMemory& memory, const RespValue& reply) { return memory.copy_out(reply, *out); });
 }
 
 constexpr ProviderApi kApi = {kAbiVersion,

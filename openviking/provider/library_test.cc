@@ -8,8 +8,8 @@
 #include <string>
 #include <thread>
 
-#include "openviking/provider/provider_api.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/clients/dynamic/provider_api.h"
 #include "tests/redis/redis_server.h"
 
 extern "C" const ragfs::openviking::ProviderApi* openviking_cache_provider_v1();

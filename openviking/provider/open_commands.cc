@@ -25,7 +25,8 @@ Result<void> reject_unused_parameters(const Config& config) {
   for (const std::string& path : changed_keys(config)) {
     const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
     const bool is_coherence_setting = key == "redis.key_prefix" || key == "redis.hash_tag" ||
-                                      key == "redis.read_from_replica" || key.starts_with("redis.wait_");
+                                      key == "redis.default_ttl_seconds" || key == "redis.read_from_replica" ||
+                                      key.starts_with("redis.wait_");
     if (key == "provider" || key == "operation_timeout_ms" || (key == "default_ttl_seconds" && needs_ttl)) continue;
     if (key.starts_with(cache.provider + ".") && !is_coherence_setting) continue;
     return fail(ErrorCode::config,
@@ -51,7 +52,7 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   if (!config) return std::unexpected(config.error());
   if (auto used = reject_unused_parameters(*config); !used) return std::unexpected(used.error());
   const CacheConfig& cache = config->cache;
-  const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeoutMs);
+  const int64_t timeout_ms = cache.redis.command_timeout_ms.value_or(cache.operation_timeout_ms.value_or(kTimeoutMs));
   if constexpr (feature::kRedis.built) {
     if (cache.provider == "redis") {
       auto client = open_redis_client(cache);

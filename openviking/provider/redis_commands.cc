@@ -69,4 +69,10 @@ Result<uint64_t> RedisCommands::erase(Keys keys) {
 
 Result<RespValue> RedisCommands::run(const Words& words) { return client_->call(words, redis::Repeat::no, deadline()); }
 
+Result<RespValue> RedisCommands::run_script(std::string_view source, Keys keys, const Words& arguments) {
+  if (keys.empty()) return fail(ErrorCode::invalid_argument, "a script needs at least one key");
+  return client_->run(redis::RedisScript(source), std::vector<std::string>(keys.begin(), keys.end()),
+                      std::vector<std::string>(arguments.begin(), arguments.end()), redis::Repeat::no, deadline());
+}
+
 }  // namespace ragfs::openviking

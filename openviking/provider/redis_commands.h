@@ -23,6 +23,7 @@ class RedisCommands final : public Commands {
   Result<void> set_many(Entries entries) override;
   Result<uint64_t> erase(Keys keys) override;
   Result<RespValue> run(const Words& words) override;
+  Result<RespValue> run_script(std::string_view source, Keys keys, const Words& arguments) override;
 
  private:
   Deadline deadline() const { return Deadline::in_ms(timeout_ms_); }

@@ -344,8 +344,11 @@ class CommandLine {
         ->check(check_not_empty);
     serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
     serve->add_flag("--insecure", serve_.insecure, "allow a non-loopback address without tokens or TLS");
-    add_command(app_, "doctor", "check configuration, backends and provider", "examples:\n  ragfs -c ragfs.yaml doctor",
-                [this] { return run_doctor(session_); });
+    add_command(
+        app_, "doctor", "check configuration, backends and provider",
+        "examples:\n  ragfs -c ragfs.yaml doctor\n  ragfs doctor --config ~/.openviking/ov.conf\n"
+        "For an ov.conf, it also reports which module OpenViking will load and which settings are not supported.",
+        [this] { return run_doctor(session_); });
     auto* tour = add_command(app_, "tour", "summarize the tree and compare cold and warm reads",
                              "examples:\n  ragfs --root ~/notes tour", [this] { return run_tour(session_, tour_); });
     tour->add_option("--max-files", tour_.max_files, "maximum number of files to read")->type_name("N");

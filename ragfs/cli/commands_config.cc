@@ -17,11 +17,18 @@ ExitCode run_config_check(Session& session, const std::string& file) {
   if (!file.empty() && !session.in_shell() && !(session.options().config_file + session.options().root).empty()) {
     return console.report("config check", ErrorCode::invalid_argument, "use only one of FILE, --config and --root");
   }
-  const auto config = file.empty() ? session.load() : load_config(file);
+  auto config = file.empty() ? session.load(MountsNeeded::no) : load_config(file, MountsNeeded::no);
   const std::string source = file.empty() ? session.source() : file;
   if (!config) return console.report("config check", config.error());
+  if (config->mounts.empty()) {
+    config->warnings.push_back(config->place("storage.agfs.mounts") +
+                               ": is empty, so only the Python module can use this file, through RAGFS_CONFIG");
+  }
   // Every other command would fail if the root key could not be loaded.
-  if (const auto keys = open_keys(config->encryption); !keys) return console.report("config check", keys.error());
+  if (const auto keys = open_keys(config->encryption); !keys) {
+    if (config->encryption.key_service.empty()) return console.report("config check", keys.error());
+    config->warnings.push_back(keys.error().message);  // the file is valid for OpenViking
+  }
   if (const auto available = check_provider_available(config->cache); config->cache.enabled && !available) {
     return console.report("config check", available.error());
   }

@@ -11,6 +11,7 @@
 #include <cstring>
 #include <utility>
 
+#include "ragfs/cli/text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/section_parser.h"
 
@@ -41,20 +42,11 @@ std::string Session::server_url() const {
 }
 
 std::string Session::command_prefix() const {
-  const std::string name = source();
-  const bool plain = name.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%") ==
-                     std::string::npos;
-  std::string quoted = name;
-  if (!plain) {
-    quoted = "'";
-    for (const char c : name) quoted += c == '\'' ? "'\\''" : std::string(1, c);
-    quoted += '\'';
-  }
-  return program_ + (options_.root.empty() ? " --config " : " --root ") + quoted;
+  return program_ + (options_.root.empty() ? " --config " : " --root ") + quote_for_shell(source());
 }
 
-Result<Config> Session::load() const {
-  Result<Config> config = load_without_overrides();
+Result<Config> Session::load(MountsNeeded mounts) const {
+  Result<Config> config = load_without_overrides(mounts);
   if (!config || options_.durability.empty()) return config;
   if (options_.durability != "none" && std::ranges::none_of(config->mounts, &MountConfig::is_persistent)) {
     return fail(
@@ -67,7 +59,7 @@ Result<Config> Session::load() const {
   return config;
 }
 
-Result<Config> Session::load_without_overrides() const {
+Result<Config> Session::load_without_overrides(MountsNeeded mounts) const {
   if (!options_.root.empty()) {
     Config config = Config::for_root(resolve_host_path(options_.root, "./"));
     struct stat info{};
@@ -84,7 +76,7 @@ Result<Config> Session::load_without_overrides() const {
     return fail(ErrorCode::invalid_argument,
                 "no configuration found; use --root DIR or --config FILE, set RAGFS_CONFIG, or create ./ragfs.yaml");
   }
-  return load_config(name);
+  return load_config(name, mounts);
 }
 
 Result<Instance*> Session::instance() {

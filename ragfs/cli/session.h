@@ -8,6 +8,7 @@
 
 #include "ragfs/cli/console.h"
 #include "ragfs/config.h"
+#include "ragfs/config/loader.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
@@ -50,7 +51,7 @@ class Session {
   std::string server_url() const;
   // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
   // --durability. Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
-  Result<Config> load() const;
+  Result<Config> load(MountsNeeded mounts = MountsNeeded::yes) const;
   // Returns the instance, which the session owns. Errors: those of load() and Instance::open().
   Result<Instance*> instance();
 
@@ -62,7 +63,7 @@ class Session {
 
  private:
   std::string config_file() const;  // "" = none
-  Result<Config> load_without_overrides() const;
+  Result<Config> load_without_overrides(MountsNeeded mounts) const;
   Console& console_;
   const std::string program_;
   GlobalOptions options_;

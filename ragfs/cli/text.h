@@ -18,6 +18,9 @@ std::string escape_for_terminal(std::string_view name);
 // Replaces each byte that is not part of a valid UTF-8 sequence with U+FFFD.
 std::string replace_invalid_bytes(std::string_view text);
 
+// Returns `text` as one word of a POSIX shell command, in quotes if necessary.
+std::string quote_for_shell(std::string_view text);
+
 // Returns the parts of `text` between the separators, as views. Keeps empty parts, so there is always at least one.
 std::vector<std::string_view> split_text(std::string_view text, char separator);
 // The number of directories above the last component of a relative path: 0 for "a", 1 for "a/b".

@@ -28,6 +28,7 @@ class Validator {
     check_cache();
     check_redis();
     check_engines();
+    check_dynamic();
     check_secret_source("storage.agfs.encryption.root_key_env", config_.encryption.root_key_env,
                         config_.encryption.root_key_file);
     check_server();
@@ -216,7 +217,7 @@ class Validator {
     if (redis.mode == "cluster" && redis.read_from_replica) {
       add_problem(kCachePrefix + "redis.read_from_replica", "true is not supported in mode cluster");
     }
-    if (redis.read_from_replica && config_.cache.default_ttl_seconds == 0) {
+    if (redis.read_from_replica && config_.cache.effective_ttl_seconds() == 0) {
       add_problem(kCachePrefix + "redis.read_from_replica",
                   "true needs default_ttl_seconds, which limits how long invalidation records are kept");
     }
@@ -272,6 +273,18 @@ class Validator {
     check_secret_source(kCachePrefix + "yuanrong.secret_key_env", yuanrong.secret_key_env, yuanrong.secret_key_file);
   }
 
+  void check_dynamic() {
+    const CacheConfig& cache = config_.cache;
+    if (cache.provider != "dynamic" || !cache.enabled) return;
+    if (cache.dynamic.library.empty()) {
+      add_problem(kCachePrefix + "dynamic.library", "is missing; provider dynamic needs the path of a library");
+    }
+    if (cache.default_ttl_seconds == 0) {
+      add_problem(kCachePrefix + "provider",
+                  "dynamic needs default_ttl_seconds, which limits how long invalidation records are kept");
+    }
+  }
+
   void check_server() {
     const ServerConfig& server = config_.server;
     check_secret_source("server.tokens_env", server.tokens_env, server.tokens_file);
@@ -299,8 +312,12 @@ class Validator {
 }  // namespace
 
 int64_t CacheConfig::effective_operation_timeout_ms() const {
-  if (operation_timeout_ms) return *operation_timeout_ms;
-  return provider == "redis" ? 20 : 50;
+  if (provider == "redis") return redis.command_timeout_ms.value_or(operation_timeout_ms.value_or(20));
+  return operation_timeout_ms.value_or(50);
+}
+
+int64_t CacheConfig::effective_ttl_seconds() const {
+  return provider == "redis" ? redis.default_ttl_seconds.value_or(default_ttl_seconds) : default_ttl_seconds;
 }
 
 uint64_t EmbeddedSection::effective_dram_bytes(uint64_t limit_bytes) const {

@@ -1,4 +1,4 @@
-// The configuration keys of the mooncake and yuanrong providers.
+// The configuration keys of the mooncake, yuanrong and dynamic providers.
 #include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
@@ -123,6 +123,19 @@ const Section& yuanrong_fields() {
         {"write_mode", "is not configurable, because a full worker could not evict objects written in any other mode"}};
     return s;
   }();
+  return spec;
+}
+
+const Section& dynamic_fields() {
+  static const Section spec{
+      "Provider `dynamic`: a library that was written for OpenViking's provider of that name (docs/openviking.md).",
+      {
+          field("library", &DynamicSection::library).help("The shared library.").is_host_path(),
+          field("params_file", &DynamicSection::params_file)
+              .help("File with the library's parameters, as a JSON object; empty: no parameters.")
+              .is_host_path(),
+      },
+      {}};
   return spec;
 }
 

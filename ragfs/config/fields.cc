@@ -176,70 +176,87 @@ const Section& embedded_fields() {
   return spec;
 }
 
+std::vector<Field> redis_tls_fields() {
+  return {
+      field("tls_ca_file", &RedisSection::tls_ca_file)
+          .help("rediss://: trusted CA certificates; empty: the system's.")
+          .is_host_path(),
+      field("tls_cert_file", &RedisSection::tls_cert_file)
+          .help("rediss://: client certificate, if the server requires one.")
+          .is_host_path(),
+      field("tls_key_file", &RedisSection::tls_key_file)
+          .help("rediss://: private key of the client certificate.")
+          .is_host_path(),
+      field("tls_server_name", &RedisSection::tls_server_name)
+          .help("rediss://: name expected in the server's certificate; empty: the endpoint's host."),
+      field("tls_insecure_skip_verify", &RedisSection::tls_insecure_skip_verify)
+          .help("Do not verify the server's certificate. For tests only."),
+  };
+}
+
+std::vector<Field> redis_main_fields() {
+  return {
+      field("mode", &RedisSection::mode).help("Deployment topology.").one_of({"standalone", "sentinel", "cluster"}),
+      field("endpoints", &RedisSection::endpoints)
+          .help("Servers, as redis://HOST:PORT, rediss://HOST:PORT for TLS, or unix:///PATH. In mode sentinel, the "
+                "Sentinels; in mode cluster, the seed nodes."),
+      field("username", &RedisSection::username).help("ACL user; empty for none."),
+      field("password_env", &RedisSection::password_env)
+          .help("Name of the environment variable that holds the password."),
+      field("password_file", &RedisSection::password_file).help("File that holds the password.").is_host_path(),
+      field("master_name", &RedisSection::master_name).help("sentinel: name of the primary."),
+      field("sentinel_username", &RedisSection::sentinel_username).help("ACL user for the Sentinels."),
+      field("sentinel_password_env", &RedisSection::sentinel_password_env)
+          .help("Environment variable with the Sentinels' password."),
+      field("sentinel_password_file", &RedisSection::sentinel_password_file)
+          .help("File with the Sentinels' password.")
+          .is_host_path(),
+      field("db", &RedisSection::db).help("Database number; 0 in a cluster.").range(0, 1023),
+      field("key_prefix", &RedisSection::key_prefix).help("Prefix of every key; a colon follows it."),
+      field("hash_tag", &RedisSection::hash_tag)
+          .help("cluster: hash tag that puts all keys into one slot, which atomic puts require; empty: spread keys "
+                "over all slots."),
+      field("pool_size", &RedisSection::pool_size)
+          .help("Maximum number of connections per server. Connections are opened on demand and shared.")
+          .range(1, 1024),
+      field("connect_timeout_ms", &RedisSection::connect_timeout_ms)
+          .help("Time limit for opening a connection, including name resolution, TLS and authentication. A call "
+                "never waits beyond its own deadline.")
+          .range(1, 60'000, "ms"),
+      field("command_timeout_ms", &RedisSection::command_timeout_ms)
+          .help("Overrides the cache's `operation_timeout_ms`.")
+          .range(1, 60'000, "ms"),
+      field("default_ttl_seconds", &RedisSection::default_ttl_seconds)
+          .help("Overrides the cache's `default_ttl_seconds`.")
+          .range(0, 315'360'000, "s"),
+      field("max_batch_keys", &RedisSection::max_batch_keys)
+          .help("Maximum number of keys per MGET or pipeline.")
+          .range(1, 100'000),
+      field("max_batch_bytes", &RedisSection::max_batch_bytes)
+          .help("A pipeline is sent when its commands reach this size.")
+          .range(1024, 1 << 30),
+      field("read_from_replica", &RedisSection::read_from_replica)
+          .help("Read from replicas. Because replicas may lag, each invalidation record is then kept until the "
+                "deleted object has expired. Not supported in mode cluster."),
+      field("wait_replicas", &RedisSection::wait_replicas)
+          .help("Number of replicas that must acknowledge a write (WAIT); 0: none.")
+          .range(0, 100),
+      field("wait_aof", &RedisSection::wait_aof)
+          .help("Wait until a write is in the append-only file of the primary and of wait_replicas replicas "
+                "(WAITAOF; requires Valkey or Redis 7.2)."),
+      field("wait_timeout_ms", &RedisSection::wait_timeout_ms)
+          .help("Time limit for WAIT and WAITAOF.")
+          .range(1, 60'000, "ms"),
+  };
+}
+
 const Section& redis_fields() {
-  static const Section spec{
-      "Provider `redis`.",
-      {
-          field("mode", &RedisSection::mode).help("Deployment topology.").one_of({"standalone", "sentinel", "cluster"}),
-          field("endpoints", &RedisSection::endpoints)
-              .help("Servers, as redis://HOST:PORT, rediss://HOST:PORT for TLS, or unix:///PATH. In mode sentinel, the "
-                    "Sentinels; in mode cluster, the seed nodes."),
-          field("username", &RedisSection::username).help("ACL user; empty for none."),
-          field("password_env", &RedisSection::password_env)
-              .help("Name of the environment variable that holds the password."),
-          field("password_file", &RedisSection::password_file).help("File that holds the password.").is_host_path(),
-          field("master_name", &RedisSection::master_name).help("sentinel: name of the primary."),
-          field("sentinel_username", &RedisSection::sentinel_username).help("ACL user for the Sentinels."),
-          field("sentinel_password_env", &RedisSection::sentinel_password_env)
-              .help("Environment variable with the Sentinels' password."),
-          field("sentinel_password_file", &RedisSection::sentinel_password_file)
-              .help("File with the Sentinels' password.")
-              .is_host_path(),
-          field("db", &RedisSection::db).help("Database number; 0 in a cluster.").range(0, 1023),
-          field("key_prefix", &RedisSection::key_prefix).help("Prefix of every key; a colon follows it."),
-          field("hash_tag", &RedisSection::hash_tag)
-              .help("cluster: hash tag that puts all keys into one slot, which atomic puts require; empty: spread keys "
-                    "over all slots."),
-          field("pool_size", &RedisSection::pool_size)
-              .help("Maximum number of connections per server. Connections are opened on demand and shared.")
-              .range(1, 1024),
-          field("connect_timeout_ms", &RedisSection::connect_timeout_ms)
-              .help("Time limit for opening a connection, including name resolution, TLS and authentication. A call "
-                    "never waits beyond its own deadline.")
-              .range(1, 60'000, "ms"),
-          field("max_batch_keys", &RedisSection::max_batch_keys)
-              .help("Maximum number of keys per MGET or pipeline.")
-              .range(1, 100'000),
-          field("max_batch_bytes", &RedisSection::max_batch_bytes)
-              .help("A pipeline is sent when its commands reach this size.")
-              .range(1024, 1 << 30),
-          field("read_from_replica", &RedisSection::read_from_replica)
-              .help("Read from replicas. Because replicas may lag, each invalidation record is then kept until the "
-                    "deleted object has expired. Not supported in mode cluster."),
-          field("wait_replicas", &RedisSection::wait_replicas)
-              .help("Number of replicas that must acknowledge a write (WAIT); 0: none.")
-              .range(0, 100),
-          field("wait_aof", &RedisSection::wait_aof)
-              .help("Wait until a write is in the append-only file of the primary and of wait_replicas replicas "
-                    "(WAITAOF; requires Valkey or Redis 7.2)."),
-          field("wait_timeout_ms", &RedisSection::wait_timeout_ms)
-              .help("Time limit for WAIT and WAITAOF.")
-              .range(1, 60'000, "ms"),
-          field("tls_ca_file", &RedisSection::tls_ca_file)
-              .help("rediss://: trusted CA certificates; empty: the system's.")
-              .is_host_path(),
-          field("tls_cert_file", &RedisSection::tls_cert_file)
-              .help("rediss://: client certificate, if the server requires one.")
-              .is_host_path(),
-          field("tls_key_file", &RedisSection::tls_key_file)
-              .help("rediss://: private key of the client certificate.")
-              .is_host_path(),
-          field("tls_server_name", &RedisSection::tls_server_name)
-              .help("rediss://: name expected in the server's certificate; empty: the endpoint's host."),
-          field("tls_insecure_skip_verify", &RedisSection::tls_insecure_skip_verify)
-              .help("Do not verify the server's certificate. For tests only."),
-      },
-      {rejected_secret("password"), rejected_secret("sentinel_password")}};
+  static const Section spec = [] {
+    Section s{
+        "Provider `redis`.", redis_main_fields(), {rejected_secret("password"), rejected_secret("sentinel_password")}};
+    for (Field& f : redis_tls_fields()) s.fields.push_back(std::move(f));
+    return s;
+  }();
   return spec;
 }
 
@@ -313,7 +330,7 @@ const Section& cache_fields() {
         field("enabled", &CacheConfig::enabled).help("Enable the cache."),
         field("provider", &CacheConfig::provider)
             .help("Where cached objects are stored. `disabled` is equivalent to `enabled: false`.")
-            .one_of({"embedded", "redis", "mooncake", "yuanrong", "disabled"}),
+            .one_of({"embedded", "redis", "mooncake", "yuanrong", "dynamic", "disabled"}),
         field("failure_mode", &CacheConfig::failure_mode)
             .help("Behavior when the provider fails. `bypass`: use the backend. `strict`: return an error.")
             .one_of({"bypass", "strict"}),
@@ -344,6 +361,7 @@ const Section& cache_fields() {
     s.fields.push_back(section("redis", &CacheConfig::redis, redis_fields()));
     s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
     s.fields.push_back(section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()));
+    s.fields.push_back(section("dynamic", &CacheConfig::dynamic, dynamic_fields()));
     return s;
   }();
   return spec;

@@ -11,12 +11,14 @@
 
 namespace ragfs {
 
-Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts) {
-  auto document = parse_document(text, file);
+Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts,
+                            const CompleteConfig& complete) {
+  const bool is_ov_conf = is_json_document(text);
+  const std::string expanded = is_ov_conf ? expand_variables(text) : std::string();
+  auto document = parse_document(is_ov_conf ? std::string_view(expanded) : text, file);
   if (!document) return std::unexpected(document.error());
   ParseReport report;
   report.file = file;
-  const bool is_ov_conf = is_json_document(text);
   if (is_ov_conf) {
     *document = translate_ov_conf(*document, report);
   } else if (document->kind == Node::Kind::null) {
@@ -30,8 +32,11 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   config.source = file;
   config.places = std::move(report.places);
   config.warnings = std::move(report.warnings);
+  config.command_warnings = std::move(report.command_warnings);
   // Check the rules between fields only if every field is valid. Otherwise one mistake could be reported twice.
   if (!report.errors.empty()) return fail(ErrorCode::config, fmt::format("{}", fmt::join(report.errors, "\n")));
+  if (is_ov_conf) add_ov_conf_secrets(expanded, config);
+  if (complete) complete(config);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   // OpenViking accepts unused keys in its file.
   if (auto used = reject_unused_keys(config); !used && !is_ov_conf) return std::unexpected(used.error());
@@ -39,10 +44,10 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   return config;
 }
 
-Result<Config> load_config(const std::string& file, MountsNeeded mounts) {
+Result<Config> load_config(const std::string& file, MountsNeeded mounts, const CompleteConfig& complete) {
   auto text = read_config_text(file);
   if (!text) return std::unexpected(text.error());
-  return parse_config(*text, file, mounts);
+  return parse_config(*text, file, mounts, complete);
 }
 
 }  // namespace ragfs

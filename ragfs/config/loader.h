@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <string_view>
 
@@ -18,9 +19,14 @@ namespace ragfs {
 // Whether a file without mounts is an error. A program that mounts at run time passes `no`.
 enum class MountsNeeded : uint8_t { yes, no };
 
+// Adds settings from another source after the keys have been parsed, before the rules between them are checked.
+using CompleteConfig = std::function<void(Config&)>;
+
 // Errors: config.
-Result<Config> load_config(const std::string& file, MountsNeeded mounts = MountsNeeded::yes);
+Result<Config> load_config(const std::string& file, MountsNeeded mounts = MountsNeeded::yes,
+                           const CompleteConfig& complete = {});
 // Like load_config(), but parses `text`. `file` is used in messages and to resolve relative paths.
-Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts = MountsNeeded::yes);
+Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts = MountsNeeded::yes,
+                            const CompleteConfig& complete = {});
 
 }  // namespace ragfs

@@ -4,7 +4,12 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "ragfs/path.h"
 
 namespace ragfs {
 namespace {
@@ -44,6 +49,11 @@ const Node* find_key(const Node* section, std::string_view key) {
 const Node* find_non_null(const Node* section, std::string_view key) {
   const Node* node = find_key(section, key);
   return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
+}
+
+bool has_text(const Node* section, std::string_view key, std::string_view text) {
+  const Node* node = find_key(section, key);
+  return node != nullptr && node->text == text;
 }
 
 // Each translate_*() method returns one section of the RAGFS document.
@@ -87,13 +97,19 @@ class Translator {
     report_.add_error(node.line, field, message);
   }
 
+  // For a setting that the Python module honours, but the ragfs command does not.
+  void warn_for_command(int line, const std::string& field, std::string_view message) {
+    report_.add_warning(line, field, message);
+    report_.command_warnings.push_back(report_.warnings.back());
+  }
+
   // Reports the keys in storage.agfs that are not translated. A timeout of 10, the default, is not reported.
   void report_unused() {
     if (const Node* backups = find_non_null(agfs_, "backups")) {
       error(*backups, "storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
     }
-    for (const std::string key :
-         {"timeout", "port", "log_level", "url", "mode", "impl", "retry_times", "use_ssl", "lib_path", "redirects"}) {
+    for (const std::string key : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
+                                  "use_ssl", "lib_path", "redirects"}) {
       const Node* node = find_non_null(agfs_, key);
       if (node == nullptr || (key == "timeout" && node->text == "10")) continue;
       report_.add_warning(node->line, "storage.agfs." + key, "has no effect and is ignored; remove it");
@@ -121,6 +137,10 @@ class Translator {
   Node translate_mount(const Node* storage) {
     Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
     put(out, "path", scalar("/local", out.line, ""));
+    const Node* cachefs = find_key(agfs_, "cachefs");
+    if (has_text(cachefs, "backend", "cache") && has_text(cachefs, "traversal_mode", "cached_traversal")) {
+      put(out, "cached_grep", scalar("true", cachefs->line, "storage.agfs.cachefs.traversal_mode"));
+    }
     const std::string backend =
         read_choice(find_key(agfs_, "backend"), "storage.agfs.backend", {"local", "memory", "s3"}, "local");
     if (backend == "s3") {
@@ -130,12 +150,8 @@ class Translator {
     }
     put(out, "type", scalar(backend == "memory" ? "memfs" : "localfs", out.line, "storage.agfs.backend"));
     if (backend == "memory") return out;
-    const Node* path = find_non_null(agfs_, "path");
-    std::string origin = "storage.agfs.path";
-    if (path == nullptr) {
-      path = find_key(storage, "workspace");
-      origin = "storage.workspace";
-    }
+    const Node* path = find_key(storage, "workspace");
+    const std::string origin = "storage.workspace";
     if (path != nullptr && path->kind != Node::Kind::null && !is_string(*path)) {
       error(*path, origin, fmt::format("{} is not allowed; a directory is expected", path->describe()));
       path = nullptr;
@@ -146,21 +162,18 @@ class Translator {
     return out;
   }
 
-  // Maps OpenViking's S3 keys to those of an s3fs mount. The secret is skipped, because a RAGFS configuration never
-  // contains secrets.
+  // Maps OpenViking's S3 keys to those of an s3fs mount. The secret is left to add_ov_conf_secrets().
   Node translate_s3() {
     const Node* source = find_key(agfs_, "s3");
     Node out = empty_section(source == nullptr ? agfs_->line : source->line);
     for (const NodeEntry& entry : source == nullptr ? out.entries : source->entries) {
       const std::string origin = "storage.agfs.s3." + entry.key;
-      if (entry.value.kind == Node::Kind::null) continue;
+      if (entry.value.kind == Node::Kind::null || entry.key == "secret_key") continue;
       Node value = entry.value;
       value.origin = origin;
       if (entry.key == "access_key") {
         put(out, "access_key_id", std::move(value));
         put(out, "secret_access_key_env", scalar("AWS_SECRET_ACCESS_KEY", entry.line, "storage.agfs.s3.secret_key"));
-      } else if (entry.key == "secret_key") {
-        report_.add_warning(entry.line, origin, "is not read from this file; set AWS_SECRET_ACCESS_KEY instead");
       } else if (entry.key == "use_ssl") {
         put(out, "disable_ssl", scalar(value.text == "true" ? "false" : "true", entry.line, origin));
       } else {
@@ -189,14 +202,31 @@ class Translator {
     }
     if (name_space != nullptr && is_string(*name_space) && !name_space->text.empty()) {
       put(out, "namespace", scalar(name_space->text, name_space->line, name_space_origin));
+    } else {
+      put(out, "namespace", scalar(kOpenVikingServiceName, out.line, name_space_origin));
     }
     if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
     if (enabled) add_provider(out);
+    const Node* workers = find_non_null(root_.find("server"), "workers");
+    if (workers != nullptr && workers->text != "1") put(out, "shared", scalar("true", workers->line, "server.workers"));
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
-      report_.add_warning(unused->line, "cache",
-                          "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
+      if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
+          !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {
+        report_.add_warning(unused->line, "cache",
+                            "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
+      }
     }
     return out;
+  }
+
+  // Each prefix applies below the mount point, as in OpenViking, and as an absolute path, as in the Python module.
+  static void add_mount_point(Node& list) {
+    std::vector<std::string> prefixes;
+    for (const Node& item : std::exchange(list.items, {})) prefixes.push_back(item.text);
+    for (const std::string& prefix : normalize_bypass_prefixes(prefixes)) {
+      list.items.push_back(scalar(prefix, list.line, ""));
+      if (prefix != "/") list.items.push_back(scalar("/local" + prefix, list.line, ""));
+    }
   }
 
   void add_cachefs_keys(const Node& cachefs, Node& out) {
@@ -205,6 +235,7 @@ class Translator {
       if (entry.key == "max_file_size_bytes" || entry.key == "bypass_prefixes") {
         Node value = entry.value;
         value.origin = origin;
+        if (entry.key == "bypass_prefixes" && std::ranges::all_of(value.items, is_string)) add_mount_point(value);
         put(out, entry.key, std::move(value));
       } else if (entry.key == "traversal_mode") {
         read_choice(&entry.value, origin, {"backend", "cached_traversal"}, "backend");
@@ -227,12 +258,8 @@ class Translator {
     }
     const Node* name = cache->find("provider");
     if (name == nullptr) return error(*cache, "cache.provider", "is missing; embedded or redis is expected");
-    if (name->text == "dynamic") {
-      return error(*name, "cache.provider",
-                   "dynamic works only inside OpenViking; one of embedded, redis, mooncake, yuanrong is expected");
-    }
-    const std::string provider =
-        read_choice(name, "cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "memory"}, "embedded");
+    const std::string provider = read_choice(
+        name, "cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"}, "embedded");
     if (provider.empty()) return;
     if (provider == "memory") report_.add_warning(name->line, "cache.provider", "memory is treated as embedded");
     const std::string provider_name = provider == "memory" ? "embedded" : provider;
@@ -241,8 +268,13 @@ class Translator {
     Node section = empty_section(params == nullptr ? cache->line : params->line);
     bool ttl_given = false;
     for (const NodeEntry& entry : params == nullptr ? section.entries : params->entries) {
+      // add_ov_conf_secrets() reads these.
+      if (provider == "dynamic" && entry.key != "library") continue;
+      if (provider == "redis" && (entry.key == "password" || entry.key == "sentinel_password")) continue;
+      if (entry.value.kind == Node::Kind::null) continue;
       Node value = entry.value;
       value.origin = "cache.params." + entry.key;
+      if (provider == "dynamic" && !value.text.starts_with('/')) error(value, value.origin, "must be an absolute path");
       ttl_given = ttl_given || entry.key == "default_ttl_seconds";
       if (entry.key == "default_ttl_seconds" || entry.key == "sdk_concurrency") {
         put(out, entry.key, std::move(value));
@@ -252,8 +284,9 @@ class Translator {
         put(section, entry.key, std::move(value));
       }
     }
-    if (provider_name == "redis" && !ttl_given) {
-      put(out, "default_ttl_seconds", scalar("3600", section.line, "cache.params.default_ttl_seconds"));
+    if ((provider == "redis" || provider == "dynamic") && !ttl_given) {
+      put(out, "default_ttl_seconds",
+          scalar(std::to_string(kOpenVikingTtlSeconds), section.line, "cache.params.default_ttl_seconds"));
     }
     put(out, provider_name, std::move(section));
   }
@@ -265,10 +298,7 @@ class Translator {
     if (enabled == nullptr || enabled->text != "true") return out;
     const std::string provider =
         read_choice(source->find("provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
-    if (provider == "vault" || provider == "volcengine_kms") {
-      error(*source->find("provider"), "encryption.provider",
-            fmt::format("{} is not supported; use provider local with a key file", provider));
-    }
+    if (provider != "local") return out;  // add_ov_conf_secrets() sets the key service
     const Node* local = source->find("local");
     const Node* file = find_key(local, "key_file");
     const std::string origin = "encryption.local.key_file";
@@ -291,7 +321,7 @@ class Translator {
         read_choice(provider_node, prefix + "provider", {"filesystem", "memory", "cache"}, "memory");
     const Node* backend = find_key(agfs_, "backend");
     if (provider_node == nullptr && (backend == nullptr || backend->text != "memory")) {
-      report_.add_warning(
+      warn_for_command(
           root_.line, prefix + "provider",
           "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
           "OpenViking's default");
@@ -300,11 +330,14 @@ class Translator {
     if (is_shared) put(out, "provider", scalar(chosen, provider_node->line, prefix + "provider"));
     for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
       const Node* node = find_non_null(source, key);
+      if (node == nullptr && key == "lock_expire_secs") {  // its former name
+        node = find_non_null(find_key(root_.find("storage"), "transaction"), "lock_expire");
+      }
       if (node == nullptr) continue;
       if (is_shared && key == "lock_expire_secs") {
         put(out, key, *node);
       } else {
-        report_.add_warning(node->line, prefix + key, "applies only to OpenViking's locks");
+        warn_for_command(node->line, prefix + key, "applies only to OpenViking's locks");
       }
     }
     if (chosen == "cache") add_redis_locks(*provider_node, out, cache_out);
@@ -321,7 +354,7 @@ class Translator {
     const Node* service = root_.find("service_name");
     const bool has_service = service != nullptr && is_string(*service) && !service->text.empty();
     put(pathlock_out, "service_name",
-        scalar(has_service ? service->text : "openviking-server", provider_node.line, "service_name"));
+        scalar(has_service ? service->text : kOpenVikingServiceName, provider_node.line, "service_name"));
     if (cache_out.find("redis") != nullptr) return;
     Node translated = empty_section(cache->line);
     add_provider(translated);
@@ -349,6 +382,55 @@ class Translator {
 
 }  // namespace
 
+std::string expand_variables(std::string_view text) {
+  constexpr std::string_view kNameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
+  std::string out;
+  for (size_t dollar = text.find('$'); dollar != std::string_view::npos; dollar = text.find('$')) {
+    out += text.substr(0, dollar);
+    text.remove_prefix(dollar);
+    const bool has_braces = text.starts_with("${");
+    const size_t begin = has_braces ? 2 : 1;
+    const size_t end = std::min(text.find_first_not_of(kNameCharacters, begin), text.size());
+    const char* value = std::getenv(std::string(text.substr(begin, end - begin)).c_str());
+    if (has_braces && !text.substr(end).starts_with('}')) value = nullptr;
+    out += value == nullptr ? "$" : value;
+    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);
+  }
+  return out += text;
+}
+
 Node translate_ov_conf(const Node& root, ParseReport& report) { return Translator(root, report).run(); }
+
+void add_ov_conf_secrets(std::string_view text, Config& config) {
+  using Pointer = nlohmann::json::json_pointer;
+  const auto file = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  const auto value_at = [&](const char* path) {
+    return file.contains(Pointer(path)) ? file[Pointer(path)] : nlohmann::json();
+  };
+  const auto text_at = [&](const char* path) {
+    const nlohmann::json value = value_at(path);
+    return value.is_string() ? value.get<std::string>() : std::string();
+  };
+  MountConfig& mount = config.mounts.at(0);
+  if (mount.type == "s3fs") mount.s3.given_secret_access_key = text_at("/storage/agfs/s3/secret_key");
+  if (text_at("/cache/provider") == "redis") {
+    config.cache.redis.given_password = text_at("/cache/params/password");
+    config.cache.redis.given_sentinel_password = text_at("/cache/params/sentinel_password");
+  }
+  if (nlohmann::json params = value_at("/cache/params"); config.cache.provider == "dynamic" && params.is_object()) {
+    params.erase("library");
+    config.cache.dynamic.given_params = params.dump();
+  }
+  const std::string key_provider = text_at("/encryption/provider");
+  if (value_at("/encryption/enabled") == true && key_provider != "local") config.encryption.key_service = key_provider;
+}
+
+std::vector<std::string> normalize_bypass_prefixes(const std::vector<std::string>& prefixes) {
+  std::vector<std::string> paths;
+  for (const std::string& prefix : prefixes) {
+    if (const Result<Path> path = Path::parse("/" + prefix)) paths.push_back(path->text());
+  }
+  return paths;
+}
 
 }  // namespace ragfs

@@ -4,7 +4,9 @@
 
 #include <filesystem>
 
+#include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs {
 namespace {
@@ -58,7 +60,9 @@ TEST(OvConf, TranslatesCompleteFile) {
   EXPECT_EQ(config->cache.provider, "redis");
   EXPECT_EQ(config->cache.name_space, "prod-1");
   EXPECT_EQ(config->cache.max_file_size_bytes, 2048u);
-  EXPECT_EQ(config->cache.bypass_prefixes, (std::vector<std::string>{"/queue", "/local/tmp"}));
+  EXPECT_EQ(config->cache.bypass_prefixes,
+            (std::vector<std::string>{"/queue", "/local/queue", "/local/tmp", "/local/local/tmp"}));
+  EXPECT_EQ(config->mounts[0].cached_grep, true);
   EXPECT_EQ(config->cache.effective_operation_timeout_ms(), 15);
   EXPECT_EQ(config->cache.default_ttl_seconds, 3600);
   EXPECT_EQ(config->cache.redis.pool_size, 8);
@@ -100,9 +104,9 @@ TEST(OvConf, TranslatesS3Backend) {
   EXPECT_TRUE(s3.disable_ssl);
   EXPECT_FALSE(s3.use_path_style);
   EXPECT_EQ(s3.directory_marker_mode, "none");
-  ASSERT_EQ(config->warnings.size(), 2U);
-  EXPECT_NE(config->warnings[0].find("set AWS_SECRET_ACCESS_KEY instead"), std::string::npos);
-  EXPECT_NE(config->warnings[1].find("pathlock.provider: is not set"), std::string::npos);
+  EXPECT_EQ(s3.given_secret_access_key, "SK");
+  ASSERT_EQ(config->warnings.size(), 1U);
+  EXPECT_NE(config->warnings[0].find("pathlock.provider: is not set"), std::string::npos);
 }
 
 TEST(OvConf, LockProviderIsUsed) {
@@ -137,16 +141,53 @@ TEST(OvConf, TranslatesRootKeyFile) {
   EXPECT_EQ(key_file(R"({"enabled": false})"), "");
   EXPECT_EQ(key_file(R"({"enabled": true, "provider": "local", "local": {"key_file": "/k"}})"), "/k");
   EXPECT_NE(key_file(R"({"enabled": true})").find("/.openviking/master.key"), std::string::npos);
-  EXPECT_NE(key_file(R"({"enabled": true, "provider": "vault"})").find("encryption.provider: vault is not supported"),
-            std::string::npos);
+}
+
+TEST(OvConf, KeyServiceNeverMeansPlaintext) {
+  for (const std::string service : {"vault", "volcengine_kms"}) {
+    const auto config = parse_config(R"({"encryption": {"enabled": true, "provider": ")" + service + "\"}}", "ov.conf");
+    ASSERT_TRUE(config) << config.error().message;
+    const auto keys = open_keys(config->encryption);
+    ASSERT_FALSE(keys);
+    EXPECT_TRUE(keys.error().message.contains("only OpenViking can fetch the root key from " + service));
+  }
+}
+
+TEST(OvConf, ReadsSecretsAndVariablesAsOpenVikingDoes) {
+  ::setenv("OV_CONF_TEST_SECRET", "hidden", 1);
+  ::setenv("OV_CONF_TEST_DB", "7", 1);
+  const auto config = parse_config(
+      "\xEF\xBB\xBF"
+      R"({"cache": {"provider": "redis", "params": {"db": $OV_CONF_TEST_DB,
+      "master_name": null, "password": "${OV_CONF_TEST_SECRET}-$OV_CONF_TEST_UNSET-${-$"}},
+      "server": {"workers": 2},
+      "storage": {"workspace": "/w", "agfs": {"path": "/old", "cachefs": {"backend": "cache"}}}})",
+      "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->cache.redis.db, 7);
+  EXPECT_EQ(config->cache.redis.given_password, "hidden-$OV_CONF_TEST_UNSET-${-$");
+  EXPECT_FALSE(config_as_yaml(*config).contains("hidden"));
+  EXPECT_EQ(config->cache.name_space, "openviking-server");
+  EXPECT_TRUE(config->cache.shared);
+  EXPECT_EQ(config->mounts[0].local_dir, "/w/viking") << "OpenViking ignores storage.agfs.path";
+}
+
+TEST(OvConf, PassesOtherParamsToTheProviderLibrary) {
+  const auto config = parse_config(
+      R"({"cache": {"provider": "dynamic", "params": {"library": "/p.so", "sdk_concurrency": [1, "2"]}},
+          "storage": {"agfs": {"cachefs": {"backend": "cache"}}}})",
+      "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->cache.dynamic.library, "/p.so");
+  EXPECT_EQ(config->cache.dynamic.given_params, R"({"sdk_concurrency":[1,"2"]})");
 }
 
 TEST(OvConf, ErrorsUseOvConfKeyNames) {
   const std::string cache_on = R"("storage": {"agfs": {"cachefs": {"backend": "cache"}}})";
-  EXPECT_EQ(
-      ov_conf_error("{\n\"cache\": {\"provider\": \"redsi\"},\n" + cache_on + "}"),
-      "ov.conf:2: cache.provider: \"redsi\" is not allowed; one of embedded, redis, mooncake, yuanrong, memory is "
-      "expected; did you mean \"redis\"?");
+  EXPECT_EQ(ov_conf_error("{\n\"cache\": {\"provider\": \"redsi\"},\n" + cache_on + "}"),
+            "ov.conf:2: cache.provider: \"redsi\" is not allowed; one of embedded, redis, mooncake, yuanrong, dynamic, "
+            "memory is "
+            "expected; did you mean \"redis\"?");
   EXPECT_EQ(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + cache_on + "}"),
             "ov.conf:2: cache.params.pool_size: 0 is not allowed; an integer from 1 to 1024 is expected");
   EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + cache_on + "}")
@@ -154,9 +195,8 @@ TEST(OvConf, ErrorsUseOvConfKeyNames) {
             std::string::npos);
   EXPECT_NE(ov_conf_error("{" + cache_on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
   EXPECT_NE(ov_conf_error("{\"cache\": {}, " + cache_on + "}").find("cache.provider: is missing"), std::string::npos);
-  EXPECT_NE(
-      ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + cache_on + "}").find("works only inside OpenViking"),
-      std::string::npos);
+  EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + cache_on + "}").find("library: is missing"),
+            std::string::npos);
   EXPECT_NE(
       ov_conf_error(R"({"storage": {"agfs": {"cache": {"enabled": true}}}})").find("was replaced in OpenViking 0.5"),
       std::string::npos);

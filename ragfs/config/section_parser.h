@@ -20,7 +20,8 @@ struct ParseReport {
   std::string file;                 // for messages and for relative host paths
   std::vector<std::string> errors;  // at most kMaxReportedProblems
   std::vector<std::string> warnings;
-  std::map<std::string, FieldPlace> places;  // the location of every key in the file
+  std::vector<std::string> command_warnings;  // see Config
+  std::map<std::string, FieldPlace> places;   // the location of every key in the file
 
   void add_error(int line, const std::string& key, std::string_view message);
   void add_warning(int line, const std::string& key, std::string_view message);

@@ -62,7 +62,7 @@ class UnusedKeyRules {
 
   void add_provider_rules() {
     const CacheConfig& cache = config_.cache;
-    for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong"}) {
+    for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong", "dynamic"}) {
       if (name == "redis" && uses_redis_besides_cache()) continue;
       unused_if(cache.provider != name && cache.provider != "disabled", {name},
                 fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
@@ -119,8 +119,10 @@ class UnusedKeyRules {
     unused_if(redis.wait_replicas == 0 && !redis.wait_aof, {"wait_timeout_ms"},
               "without wait_replicas or wait_aof; set one of them");
     unused_if(config_.cache.provider != "redis",
-              {"key_prefix", "hash_tag", "read_from_replica", "wait_replicas", "wait_aof", "wait_timeout_ms"},
+              {"key_prefix", "hash_tag", "read_from_replica", "wait_replicas", "wait_aof", "wait_timeout_ms",
+               "command_timeout_ms", "default_ttl_seconds"},
               "on queues and locks; set `provider: redis`");
+    unused_if(redis.mode != "cluster", {"hash_tag"}, fmt::format("in mode {}; set `mode: cluster`", redis.mode));
   }
 
   void add_engine_rules() {
@@ -141,7 +143,9 @@ class UnusedKeyRules {
   void add_mount_rules(const MountConfig& mount) {
     const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "warm", "cached_walks", "cached_grep"};
     const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
-    unused_if(control, cache_keys, fmt::format("on {}, which is never cached; use another type", mount.type));
+    const std::string never_cached = fmt::format("on {}, which is never cached; use another type", mount.type);
+    unused_if(control, cache_keys, never_cached);
+    unused_if(control && mount.cache, {"cache"}, never_cached, RuleKind::if_mentioned);
     unused_if(!mount.cache || !cache_is_on(), cache_keys, "while the cache is off; turn the cache on",
               RuleKind::disabled);
     unused_if(mount.encrypted && control, {"encrypted"},
@@ -201,6 +205,8 @@ std::vector<UnusedKey> find_unused_keys(const Config& config) {
   for (const UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
     const bool is_changed = std::erase_if(changed, [&](const auto& key) { return is_in_section(key, rule.path); }) > 0;
     const bool is_mentioned = rule.kind == RuleKind::if_mentioned && config.places.contains(rule.path);
+    // A value that the file does not contain comes from OpenViking (overlay.h).
+    if (!config.source.empty() && !config.places.contains(rule.path)) continue;
     if ((!is_changed && !is_mentioned) || std::ranges::count(unused, rule.path, &UnusedKey::path) > 0) continue;
     unused.push_back({rule.path,
                       fmt::format("{}: has no effect {}, or remove it", config.place(rule.path), rule.reason),

@@ -174,6 +174,9 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().recursive_listing);
   config.verify_one_in = static_cast<uint32_t>(config_.verify_sample);
   config.policy = policy_config(config_);
+  for (const std::string& prefix : mount.config->bypass_prefixes) {
+    config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
+  }
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   // `shared` means that other processes write the backend, so hits must be revalidated. The first mount of an identity

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -11,6 +12,7 @@
 #include "ragfs/backends/kv/kv_file_system.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/queue/library_commands.h"
 #include "ragfs/backends/queue/queue_file_system.h"
 #include "ragfs/backends/queue/redis_queue_store.h"
 #include "ragfs/backends/s3/s3_file_system.h"
@@ -24,6 +26,7 @@
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/locks/redis/redis_lease_store.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/providers/dynamic/dynamic_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "ragfs/providers/redis/redis_provider.h"
@@ -68,8 +71,12 @@ Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
 Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
                                                       [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
   if constexpr (feature::kRedis.built) {
-    Result<std::shared_ptr<redis::RedisClient>> client = std::move(shared);
-    if (*client == nullptr) client = open_shared_redis_client(cache);
+    Result<std::shared_ptr<redis::CommandRunner>> client = std::move(shared);
+    if (queue.through_library) {
+      client = redis::LibraryCommands::open(cache.dynamic.library, cache.dynamic.given_params);
+    } else if (*client == nullptr) {
+      client = open_shared_redis_client(cache);
+    }
     if (!client) return std::unexpected(client.error());
     redis::RedisQueueStore::Times times;
     times.visibility_timeout_secs = queue.visibility_timeout_sec;
@@ -274,6 +281,14 @@ Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, c
   return open_engine(yuanrong_engine(section, {*token, *key}), log);
 }
 
+Result<std::shared_ptr<CacheProvider>> open_dynamic(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+  const DynamicSection& section = cache.dynamic;
+  Result<std::string> parameters = section.given_params;
+  if (parameters->empty()) parameters = section.params_file.empty() ? "{}" : read_secret_file(section.params_file);
+  if (!parameters) return fail(ErrorCode::config, "dynamic.params_file: " + parameters.error().message);
+  return dynamic::DynamicProvider::create(section.library, *std::move(parameters));
+}
+
 Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const std::shared_ptr<Log>&) {
   return std::make_shared<DisabledProvider>();
 }
@@ -295,11 +310,8 @@ struct Provider {
   const char* name;
   Result<std::shared_ptr<CacheProvider>> (*open)(const CacheConfig&, const std::shared_ptr<Log>&);
 };
-constexpr Provider kProviders[] = {{"embedded", open_embedded},
-                                   {"redis", open_redis},
-                                   {"mooncake", open_mooncake},
-                                   {"yuanrong", open_yuanrong},
-                                   {"disabled", open_disabled}};
+constexpr Provider kProviders[] = {{"embedded", open_embedded}, {"redis", open_redis},     {"mooncake", open_mooncake},
+                                   {"yuanrong", open_yuanrong}, {"dynamic", open_dynamic}, {"disabled", open_disabled}};
 
 }  // namespace
 
@@ -329,6 +341,10 @@ std::vector<std::string> available_providers() {
 
 Result<void> check_provider_available(const CacheConfig& cache) {
   if (cache.provider == "redis" && !feature::kRedis.built) return feature::kRedis.missing();
+  const std::string& library = cache.dynamic.library;
+  if (cache.provider == "dynamic" && !library.empty() && ::access(library.c_str(), R_OK) != 0) {
+    return fail(ErrorCode::config, fmt::format("provider library {}: is missing or not readable", library));
+  }
   return check_engine_files(cache);
 }
 
@@ -398,6 +414,11 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
 
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {
   if (!encryption.given()) return std::shared_ptr<const KeyRing>();
+  if (!encryption.key_service.empty()) {
+    return fail(ErrorCode::config, fmt::format("encryption.provider: only OpenViking can fetch the root key from {}, "
+                                               "so the ragfs command cannot open these files",
+                                               encryption.key_service));
+  }
   constexpr const char* kField = "encryption.root_key";
   const auto text = read_secret(kField, encryption.root_key_env, encryption.root_key_file);
   if (!text) return std::unexpected(text.error());

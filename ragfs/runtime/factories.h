@@ -67,7 +67,7 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
 Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider);
 
 // Loads the root key of encrypted mounts. Returns nullptr if none is configured.
-// Errors: config if the key is unreadable or malformed.
+// Errors: config if the key is unreadable, malformed or in a key service.
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption);
 
 }  // namespace ragfs

@@ -58,7 +58,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   // Without a cache, invalidation cannot fail.
   const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
-  out.default_ttl_ms = cache.default_ttl_seconds * 1000;
+  out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
   out.verify_inherited = cache.inherited == "verify";
   out.verify_dram = cache.verify_dram == "off"      ? VerifyDram::off
                     : cache.verify_dram == "always" ? VerifyDram::always

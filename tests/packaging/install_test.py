@@ -34,7 +34,7 @@ LIBRARY_CLIENT = """
 #include <string.h>
 #include <stdlib.h>
 #include <stdio.h>
-#include "openviking/provider/provider_api.h"
+#include "ragfs/clients/dynamic/provider_api.h"
 using namespace ragfs::openviking;
 int main(int, char** argv) {
   auto* api = ((const ProviderApi* (*)())dlsym(dlopen(argv[1], RTLD_NOW), "openviking_cache_provider_v1"))();

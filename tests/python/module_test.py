@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 import oracle
-from support import ROOT
+from support import BUILD, ROOT, reserved_port
 from workers import EMBEDDED, HERE, config_file, run_python, run_script
 
 MAX_ALLOWED = 60
@@ -96,24 +96,90 @@ def test_batch_methods():
 
 
 # Ignoring the provider would silently run without the cache that other processes share.
-DYNAMIC_PROVIDER = """
+UNUSABLE_LIBRARIES = """
 import sys
 import oracle
 oracle.stand_in_for_openviking()
 import ragfs_python
-cache = {"enabled": True, "provider": "dynamic", "dynamic": {"library": "/x.so"}}
-try:
-    ragfs_python.RAGFSBindingClient(config={"service_name": "s", "cache": cache})
-except Exception as error:
-    assert "provider libraries are not loaded" in str(error), error
-else:
-    sys.exit("the dynamic provider was accepted")
+
+def expect_error(text, dynamic, enabled=True, **sections):
+    cache = {"enabled": enabled, "runtime_enabled": True, "provider": "dynamic", "dynamic": dynamic}
+    try:
+        client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "cache": cache, **sections})
+        client.mount("queuefs", "/queue", {"backend": "cache"})
+    except Exception as error:
+        assert text in str(error), error
+    else:
+        sys.exit(f"{dynamic} was accepted")
+
+expect_error("/x.so: cannot be loaded", {"library": "/x.so"})
+expect_error("the path must be absolute", {"library": "libm.so.6"})
+expect_error("does not export openviking_cache_provider_v1", {"library": ragfs_python.__file__})
+expect_error("colour: unknown key", {"library": sys.argv[1], "colour": 1})
+expect_error("cannot run Lua scripts", {"library": sys.argv[1]}, enabled=False)
+expect_error("requires cache.provider=redis", {"library": sys.argv[1]}, pathlock={"provider": "cache"})
 print("done")
 """
 
 
-def test_rejects_dynamic_provider():
-    assert run_python("-c", DYNAMIC_PROVIDER) == "done"
+def test_rejects_unusable_provider_libraries():
+    assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libragfs_openviking.so") == "done"
+
+
+# Prints the hits of four files, then the provider.
+MERGED_SETTINGS = """
+import sys
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+redis = {"endpoints": [sys.argv[1]], "password": sys.argv[2], "db": 3, "command_timeout_ms": 5000}
+client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "cache": {
+    "enabled": True, "provider": "redis", "redis": redis, "max_file_size_bytes": 10, "bypass_prefixes": ["/a"]}})
+client.mount("memfs", "/local")
+for name, size in (("a/f", 1), ("b/f", 1), ("c/f", 1), ("c/large", 11)):
+    client.write(f"/local/{name}", b"x" * size)
+    before = client.cache_stats()["hits"]
+    client.read(f"/local/{name}")
+    print(client.cache_stats()["hits"] - before)
+print(client.cache_stats()["provider"])
+"""
+
+
+def test_ragfs_config_is_merged_key_by_key(redis):
+    redis.require_password("secret")
+    for cache, password, expected in (
+        ("bypass_prefixes: [/local/b]", "secret", "0 0 1 0 redis"),
+        ("max_file_size_bytes: 11, redis: {db: 4, default_ttl_seconds: 500}", "secret", "0 1 1 1 redis"),
+        ("redis: {password_env: PASSWORD}", "wrong", "0 1 1 0 redis"),
+        ("provider: embedded", "secret", "0 1 1 0 embedded"),
+    ):
+        output = run_python("-c", MERGED_SETTINGS, redis.url, password, PASSWORD="secret",
+                            config=f"storage: {{agfs: {{cache: {{{cache}}}}}}}")
+        assert " ".join(output.split()) == expected, cache
+    key = redis.cli("-n", "4", "KEYS", "*:file:*").split()[0]
+    assert 0 < int(redis.cli("-n", "4", "TTL", key)) <= 500
+    assert redis.cli("-n", "3", "KEYS", "*:file:*") and not redis.cli("KEYS", "*")
+
+
+IPV6_METRICS = """
+import socket, sys
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+try:
+    client = ragfs_python.RAGFSBindingClient()
+    socket.create_connection(("::1", int(sys.argv[1]))).close()
+except RuntimeError as error:
+    assert "built without IPv6; use an IPv4 address" in str(error), error
+print("done")
+"""
+
+
+def test_ipv6_metrics_address_works_or_is_rejected():
+    for host in ("::1", "::"):
+        with reserved_port() as port:
+            config = f"python: {{metrics_listen: '[{host}]:{port}'}}"
+            assert run_python("-c", IPV6_METRICS, str(port), config=config) == "done"
 
 
 # With an empty path, each SQLite connection has a separate database, so the threads must share one connection.

@@ -40,6 +40,8 @@ CACHE_KEYS = [
     ("warm_on_start", "warm_on_start: true, hot_keys: false", "warm_on_start: true"),
     ("verify_sample", "verify_sample: 9, shared: true", "verify_sample: 9"),
     ("redis.master_name", REDIS + "{master_name: m}", REDIS + "{master_name: m, mode: sentinel}"),
+    ("redis.hash_tag", REDIS + "{hash_tag: t}", REDIS + "{hash_tag: t, mode: cluster}"),
+    ("dynamic", "dynamic: {library: p.so}", "provider: dynamic, default_ttl_seconds: 9, dynamic: {library: p.so}"),
     ("redis.username", REDIS + "{username: u}", REDIS + "{username: u, password_env: P}"),
     ("redis.tls_ca_file", REDIS + "{tls_ca_file: c}", REDIS + "{tls_ca_file: c, endpoints: ['rediss://h:1']}"),
     ("redis.wait_timeout_ms", REDIS + "{wait_timeout_ms: 1}", REDIS + "{wait_timeout_ms: 1, wait_aof: true}"),
@@ -49,6 +51,8 @@ CACHE_KEYS = [
 POSTGRES = "type: sqlfs, sql: {backend: postgresql, user: u, database: d, "
 MOUNT_KEYS = [
     ("encrypted", "type: memfs, encrypted: true", "type: memfs, encrypted: false"),
+    ("cache", "type: queuefs, cache: true", "type: queuefs, cache: false"),
+    ("cache", "type: serverinfofs, cache: true", "type: memfs, cache: true"),
     ("revalidate_ms", "type: queuefs, revalidate_ms: 5", "type: sqlfs, revalidate_ms: 5"),
     ("sql.tls", "type: sqlfs, sql: {tls: verify}", POSTGRES + "tls: verify}"),
     ("sql.ca_file", POSTGRES + "ca_file: c}", POSTGRES + "ca_file: c, tls: verify}"),
@@ -67,6 +71,48 @@ def test_unused_keys_are_rejected(tmp_path, section, rows):
         assert shown.returncode == 0, shown.stderr
         (tmp_path / "shown.yaml").write_text(shown.stdout)
         assert ragfs("-c", tmp_path / "shown.yaml", "config", "show").stdout == shown.stdout
+
+
+# The settings of OpenViking's cache RFC. Like its example, this has no mounts.
+RFC_EXAMPLE = """
+storage:
+  agfs:
+    cache:
+      enabled: true
+      provider: redis
+      namespace: openviking
+      failure_mode: bypass
+      operation_timeout_ms: 50
+      sdk_concurrency: 16
+      redis:
+        mode: standalone
+        endpoints: ["redis://127.0.0.1:6379"]
+        username: ""
+        password_env: OPENVIKING_REDIS_PASSWORD
+        pool_size: 32
+        connect_timeout_ms: 1000
+        command_timeout_ms: 20
+        key_prefix: ragfs-cache
+        default_ttl_seconds: 3600
+        read_from_replica: false
+"""
+
+
+def test_rfc_example_is_valid(tmp_path):
+    (tmp_path / "rfc.yaml").write_text(RFC_EXAMPLE)
+    for arguments in (["config", "check", tmp_path / "rfc.yaml"], ["-c", tmp_path / "rfc.yaml", "config", "check"]):
+        result = ragfs(*arguments)
+        assert result.returncode == 0 and "only the Python module can use this file" in result.stderr, result.stderr
+    assert ragfs("-c", tmp_path / "rfc.yaml", "ls").returncode == CONFIG
+
+
+def test_redis_keys_override_the_timeout_and_ttl_of_the_cache(tmp_path, redis):
+    overrides = f"{REDIS}{{endpoints: ['{redis.url}'], command_timeout_ms: 20000, default_ttl_seconds: 500}}"
+    file = config(tmp_path, f"failure_mode: strict, operation_timeout_ms: 1, default_ttl_seconds: 9000, {overrides}")
+    redis.cli("CLIENT", "PAUSE", "300", "WRITE")
+    result = ragfs("-c", file, "write", "/f", stdin="x")
+    assert result.returncode == 0, result.stderr
+    assert 0 < int(redis.cli("TTL", redis.cli("KEYS", "*:file:*"))) <= 500
 
 
 def test_queues_may_use_the_redis_section(tmp_path):

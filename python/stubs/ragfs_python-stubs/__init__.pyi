@@ -3,6 +3,8 @@
 from collections.abc import Awaitable, Sequence
 from typing import Any, TypedDict
 
+__ragfs_version__: str
+
 Context = dict[str, str] | None
 
 class FileInfo(TypedDict):

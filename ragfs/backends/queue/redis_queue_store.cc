@@ -139,7 +139,7 @@ std::string message_id_of(std::string_view member) { return std::string(member.s
 
 }  // namespace
 
-RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times)
+RedisQueueStore::RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::string_view service_name, Times times)
     : redis_(std::move(redis)),
       prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),  // {NAME} is a Redis Cluster hash tag
       instance_(random_uuid()),

@@ -32,7 +32,7 @@ class RedisQueueStore final : public QueueStore {
     int64_t visibility_timeout_secs = 0;     // see QueueConfig; 0 = a live consumer keeps its messages indefinitely
   };
 
-  RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times);
+  RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::string_view service_name, Times times);
   // Deletes the heartbeat key, so that other consumers can recover unacknowledged messages without waiting for it to
   // expire.
   ~RedisQueueStore() override;
@@ -68,7 +68,7 @@ class RedisQueueStore final : public QueueStore {
   // Returns true if the heartbeat key of `instance` exists. `known` caches the results during one recover().
   Result<bool> is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known);
 
-  const std::shared_ptr<RedisClient> redis_;
+  const std::shared_ptr<CommandRunner> redis_;
   const std::string prefix_;  // common prefix of all keys
   std::string instance_;      // UUID; changes only during fork()
   const Times times_;

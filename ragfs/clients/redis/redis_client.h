@@ -37,21 +37,32 @@ class RedisScript {
   std::string digest_;
 };
 
-class RedisClient {
+// The calls that RedisQueueStore needs. RedisClient describes them.
+class CommandRunner {
+ public:
+  virtual ~CommandRunner() = default;
+  virtual Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) = 0;
+  virtual std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat,
+                                                   Deadline deadline) = 0;
+  virtual Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
+                                std::span<const std::string> arguments, Repeat repeat, Deadline deadline) = 0;
+};
+
+class RedisClient final : public CommandRunner {
  public:
   // Does not connect yet. Errors: config; the message names the field.
   static Result<std::unique_ptr<RedisClient>> create(RedisConfig config);
-  ~RedisClient();
+  ~RedisClient() override;
 
   // Runs one command, routed by the key in words[1]. Errors: timeout, unavailable, too_large, and error replies as
   // converted by error_of_reply().
-  Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline);
+  Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) override;
   // Pipelines the commands and returns one result for each, in order.
-  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline);
+  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline) override;
   // Runs a script with EVALSHA, or with EVAL if the server has not cached it. `keys` must not be empty. Errors: as for
   // call().
   Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
-                        std::span<const std::string> arguments, Repeat repeat, Deadline deadline);
+                        std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline);
   void close();

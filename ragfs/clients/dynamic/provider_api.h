@@ -1,9 +1,10 @@
 // `openviking_cache_provider_v1`: the C interface through which OpenViking 0.5.2 and later loads a cache provider.
 //
-// OpenViking defines the layout; the names are local. commands.h describes the operations. Inputs are borrowed for the
+// OpenViking defines the layout; the names are local. The operations are those of Redis. Inputs are borrowed for the
 // duration of the call. Each output buffer and array is allocated separately with the host's alloc(), with its exact
 // size and alignment; an empty one is {nullptr, 0}. After a failure, only `error` is set.
-// Thread-safety: OpenViking (the host) calls from many threads. create() is the first call and close() the last.
+// Thread-safety: the host (OpenViking or ProviderLibrary) calls from many threads. create() is the first call and
+// close() the last.
 #pragma once
 
 #include <cstddef>
@@ -53,7 +54,16 @@ struct SetOptions {
   uint32_t condition;     // 0 none, 1 only when absent, 2 only when present
   uint8_t keep_ttl;
 };
-struct ScriptValue;
+enum ScriptKind : uint32_t { kScriptNull, kScriptInteger, kScriptBytes, kScriptArray, kScriptBoolean };
+// The result of a Lua script. The fields that `kind` does not use are zero.
+struct ScriptValue {
+  Buffer bytes;
+  ScriptValue* items;
+  size_t item_count;
+  int64_t integer;
+  ScriptKind kind;
+  uint8_t boolean;
+};
 
 struct Host {
   uint32_t abi_version;

@@ -1,0 +1,47 @@
+#include "ragfs/backends/queue/library_commands.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+namespace ragfs::redis {
+
+LibraryCommands::LibraryCommands(std::unique_ptr<dynamic::ProviderLibrary> library)
+    : library_(std::move(library)), one_command_("return redis.call(unpack(ARGV))") {}
+
+Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string& file, std::string parameters_json) {
+  constexpr int64_t kProbeTimeoutMs = 2'000;
+  auto library = dynamic::ProviderLibrary::open(file, std::move(parameters_json));
+  if (!library) return std::unexpected(std::move(library.error()));
+  if ((*library)->supports_scripts()) {
+    const std::shared_ptr<LibraryCommands> commands(new LibraryCommands(*std::move(library)));
+    // Other failures may be temporary.
+    const auto probe = commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(kProbeTimeoutMs));
+    if (probe || probe.error().code != ErrorCode::not_supported) return commands;
+  }
+  return fail(ErrorCode::config,
+              fmt::format("provider library {}: cannot run Lua scripts, which queues need; set queuefs.backend to "
+                          "sqlite",
+                          file));
+}
+
+Result<RespValue> LibraryCommands::call(const Words& words, Repeat repeat, Deadline deadline) {
+  const std::vector<std::string> arguments(words.begin(), words.end());
+  return run(one_command_, std::span(arguments).subspan(1, 1), arguments, repeat, deadline);
+}
+
+std::vector<Result<RespValue>> LibraryCommands::call_many(std::span<const Words> commands, Repeat repeat,
+                                                          Deadline deadline) {
+  std::vector<Result<RespValue>> replies;
+  replies.reserve(commands.size());
+  for (const Words& words : commands) replies.push_back(call(words, repeat, deadline));
+  return replies;
+}
+
+Result<RespValue> LibraryCommands::run(const RedisScript& script, std::span<const std::string> keys,
+                                       std::span<const std::string> arguments, Repeat /*repeat*/, Deadline deadline) {
+  return library_->run_script("ragfs." + script.digest(), std::string(script.text()), {keys.begin(), keys.end()},
+                              {arguments.begin(), arguments.end()}, deadline);
+}
+
+}  // namespace ragfs::redis

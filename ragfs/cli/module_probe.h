@@ -1,0 +1,26 @@
+// probe_openviking(): asks the installed OpenViking which ragfs_python module it loads, for `ragfs doctor`.
+//
+// The answer depends on OpenViking's Python environment, so the probe runs that environment's interpreter.
+// Thread safety: not synchronized.
+#pragma once
+
+#include <string>
+
+#include "ragfs/error.h"
+
+namespace ragfs::cli {
+
+struct LoadedModule {
+  std::string python;  // the interpreter of openviking-server
+  std::string openviking_version;
+  std::string ragfs_version;  // "" = the module is upstream's
+  std::string file;           // of an installed module; "" = the bundled one is used
+  // Why an installed module cannot be imported. OpenViking then uses its bundled module without a message.
+  std::string import_error;
+};
+
+// Uses the openviking-server in the directory of this program, or else the first one in $PATH.
+// Errors: not_found if there is none; io if its interpreter cannot import OpenViking.
+Result<LoadedModule> probe_openviking();
+
+}  // namespace ragfs::cli

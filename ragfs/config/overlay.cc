@@ -1,0 +1,74 @@
+#include "ragfs/config/overlay.h"
+
+#include "ragfs/config/loader.h"
+
+namespace ragfs {
+namespace {
+
+// Copies OpenViking's value into each cache key that the file does not set.
+class CacheMerger {
+ public:
+  CacheMerger(Config& file, const CacheConfig& openviking) : file_(file), out_(file.cache), openviking_(openviking) {}
+
+  void run() {
+    if (!file_.places.contains("storage.agfs.cache")) {
+      out_ = openviking_;
+      return;
+    }
+    merge("namespace", out_.name_space, openviking_.name_space);
+    merge("shared", out_.shared, openviking_.shared);
+    merge("max_file_size_bytes", out_.max_file_size_bytes, openviking_.max_file_size_bytes);
+    // The lists are joined, because a prefix may protect data from being cached.
+    out_.bypass_prefixes.insert(out_.bypass_prefixes.end(), openviking_.bypass_prefixes.begin(),
+                                openviking_.bypass_prefixes.end());
+    if (openviking_.enabled) merge("provider", out_.provider, openviking_.provider);
+    if (out_.provider != openviking_.provider) return;
+    merge("operation_timeout_ms", out_.operation_timeout_ms, openviking_.operation_timeout_ms);
+    merge("default_ttl_seconds", out_.default_ttl_seconds, openviking_.default_ttl_seconds);
+    if (out_.provider == "redis") merge_redis(out_.redis, openviking_.redis);
+    if (out_.provider != "dynamic") return;
+    merge("dynamic.library", out_.dynamic.library, openviking_.dynamic.library);
+    merge("dynamic.params_file", out_.dynamic.given_params, openviking_.dynamic.given_params);
+  }
+
+ private:
+  bool is_set(const std::string& key) const { return file_.places.contains("storage.agfs.cache." + key); }
+
+  template <typename T>
+  void merge(const std::string& key, T& value, const T& from_openviking) const {
+    if (!is_set(key)) value = from_openviking;
+  }
+
+  void merge_redis(RedisSection& out, const RedisSection& from) const {
+    merge("redis.mode", out.mode, from.mode);
+    merge("redis.endpoints", out.endpoints, from.endpoints);
+    merge("redis.username", out.username, from.username);
+    merge("redis.master_name", out.master_name, from.master_name);
+    merge("redis.sentinel_username", out.sentinel_username, from.sentinel_username);
+    merge("redis.db", out.db, from.db);
+    merge("redis.pool_size", out.pool_size, from.pool_size);
+    merge("redis.connect_timeout_ms", out.connect_timeout_ms, from.connect_timeout_ms);
+    merge("redis.tls_insecure_skip_verify", out.tls_insecure_skip_verify, from.tls_insecure_skip_verify);
+    // The sources of one password count as one key.
+    if (!is_set("redis.password_env") && !is_set("redis.password_file")) {
+      out.password_env = from.password_env;
+      out.given_password = from.given_password;
+    }
+    if (!is_set("redis.sentinel_password_env") && !is_set("redis.sentinel_password_file")) {
+      out.sentinel_password_env = from.sentinel_password_env;
+      out.given_sentinel_password = from.given_sentinel_password;
+    }
+  }
+
+  const Config& file_;
+  CacheConfig& out_;
+  const CacheConfig& openviking_;
+};
+
+}  // namespace
+
+Result<Config> load_overlay(const std::string& file, const CacheConfig& openviking) {
+  return load_config(file, MountsNeeded::no, [&](Config& config) { CacheMerger(config, openviking).run(); });
+}
+
+}  // namespace ragfs
