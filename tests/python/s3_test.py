@@ -40,8 +40,8 @@ def minio(tmp_path):
     (tmp_path / "data" / "tree").mkdir(parents=True)
     with reserved_port() as port:
         command = ["env", "-i", f"HOME={tmp_path}", f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}",
-                   "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", installed_tool("servers/bin/minio"),
-                   "server", f"--address=127.0.0.1:{port}", tmp_path / "data"]
+                   "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_DOMAIN=localhost",
+                   installed_tool("servers/bin/minio"), "server", f"--address=127.0.0.1:{port}", tmp_path / "data"]
         with serving(command, port, "/minio/health/cluster") as endpoint:
             yield endpoint
 

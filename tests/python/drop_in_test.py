@@ -1,0 +1,131 @@
+"""Tests installing and removing the module beside OpenViking's package: selection, log line, doctor and old data.
+
+The files are copied to where the wheel puts them. wheel_test.py does the same with pip and the real server.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import venv
+from pathlib import Path
+
+import pytest
+
+import upstream
+from support import BUILD, installed_tool, run
+from workers import HERE, OURS
+
+pytestmark = pytest.mark.integration
+
+CONFIG = 3  # an exit code
+
+# Opens the storage as openviking-server does, prints a file and replaces it with the argument.
+SERVER = f"""
+import json, logging, os, sys
+sys.path += {[str(HERE), str(HERE.parent)]}
+import upstream
+upstream.stub_missing_imports()
+from openviking.utils.agfs_utils import build_runtime_ragfs_binding_config, create_agfs_client
+from openviking_cli.utils.config import get_openviking_config
+client = create_agfs_client(build_runtime_ragfs_binding_config(get_openviking_config())[0])
+print("found", client.read("/local/a/f").decode())
+client.write("/local/a/f", sys.argv[1].encode())
+assert client.read("/local/a/f") == sys.argv[1].encode()
+client.close()
+"""
+
+
+class Installation:
+    """A virtual environment with OpenViking's package, an ov.conf, and a workspace that does not exist yet."""
+
+    def __init__(self, folder: Path):
+        self.folder, self.bin, self.conf = folder, folder / "my venv" / "bin", folder / "ov.conf"
+        venv.create(self.bin.parent, symlinks=True)
+        (self.packages,) = self.bin.parent.glob("lib/python3*/site-packages")
+        (dependencies,) = installed_tool("venv").glob("lib/python3*/site-packages")
+        (self.packages / "openviking.pth").write_text(f"{upstream.package()}\n{dependencies}\n")
+        server = self.bin / "openviking-server"
+        server.write_text(f"#!/bin/sh\n'''exec' \"{self.bin}/python3\" \"$0\" \"$@\"\n' '''{SERVER}")  # as pip does
+        server.chmod(0o755)
+        shutil.copy(BUILD / "ragfs", self.bin)
+        self.configure()
+
+    def configure(self, agfs: dict | None = None, **sections) -> None:
+        storage = {"workspace": str(self.folder / "data"), "agfs": agfs or {}}
+        self.conf.write_text(json.dumps({"storage": storage, **sections}))
+
+    def install(self) -> Path:
+        self.module = Path(shutil.copy(next(OURS.glob("ragfs_python*.so")), self.packages))
+        return self.module
+
+    def serve(self, new_content: str) -> str:
+        return run([self.bin / "openviking-server", new_content], cwd=self.folder,
+                   env={"OPENVIKING_CONFIG_FILE": str(self.conf), "HOME": str(self.folder)})
+
+    def doctor(self, code: int = 0, program: Path | None = None, **env: str) -> str:
+        result = subprocess.run([program or self.bin / "ragfs", "doctor", "--config", self.conf], capture_output=True,
+                                text=True, env={**os.environ, "HOME": str(self.folder), **env}, check=False)
+        assert result.returncode == code, result.stdout + result.stderr
+        return result.stdout
+
+
+@pytest.fixture
+def installation(tmp_path):
+    return Installation(tmp_path)
+
+
+def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, redis):
+    cache = {"provider": "redis", "params": {"endpoints": [redis.url], "command_timeout_ms": 20000}}
+    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache)
+    (installation.folder / "data/viking/a").mkdir(parents=True)
+    (installation.folder / "data/viking/a/f").write_text("zero")
+    assert installation.serve("one") == "found zero\n"
+
+    module = installation.install()
+    output = installation.serve("two")
+    (line,) = (line for line in output.splitlines() if "module=ragfs-python/" in line)
+    assert line.endswith("mount=/local backend=localfs provider=redis consistency=single-writer")
+    assert "found one" in output
+
+    module.unlink()
+    assert installation.serve("three") == "found two\n"
+    installation.install()
+    assert "found three" in installation.serve("four")
+
+
+def test_doctor_names_the_module(installation):
+    assert "will load its own module; to replace it, run" in installation.doctor()
+    module = installation.install()
+    for output in (installation.doctor(), installation.doctor(program=BUILD / "ragfs", PATH=str(installation.bin))):
+        assert "OpenViking 0.5.2" in output and f"from {module}" in output and "warning" not in output, output
+        assert "storage: not checked, because OpenViking will create" in output
+    assert not (installation.folder / "data").exists()
+    assert "module: warning: unknown" in installation.doctor(program=BUILD / "ragfs", PATH="/nonexistent")
+    module.write_bytes(b"not a library")
+    assert "FAIL  module: " in installation.doctor(CONFIG)
+
+
+def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, redis):
+    (installation.bin / "openviking-server").unlink()  # saves the time of the probe
+    (installation.folder / "data/viking").mkdir(parents=True)
+    installation.configure({"backups": {"items": []}})
+    assert "storage.agfs.backups: multi-write is not supported" in installation.doctor(CONFIG)
+    installation.configure({"timeout": 30})
+    assert "storage.agfs.timeout: has no effect" in installation.doctor()
+
+    redis.require_password("secret")
+    cache = {"provider": "redis", "params": {"endpoints": [redis.url], "password": "${PASSWORD}"}}
+    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache,
+                           encryption={"enabled": True, "provider": "vault"})
+    output = installation.doctor(PASSWORD="secret")
+    assert "only OpenViking can fetch the root key from vault" in output and "cache provider redis: works" in output
+    assert not redis.cli("KEYS", "*epoch*"), "doctor would supersede a running server"
+    assert "FAIL  cache provider redis" in installation.doctor(6, PASSWORD="wrong")
+
+    cache = {"provider": "dynamic", "params": {"library": str(BUILD / "libragfs_openviking.so")}}
+    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache)
+    assert "cache provider dynamic: works" in installation.doctor()
+    overlay = installation.folder / "ragfs.yaml"
+    overlay.write_text("storage: {agfs: {cache: {provider: embedded}}}")
+    assert "cache provider embedded: works" in installation.doctor(RAGFS_CONFIG=str(overlay))
