@@ -6,7 +6,6 @@
 
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/runtime/factories.h"
 
 namespace ragfs {
 namespace {
@@ -147,9 +146,8 @@ TEST(OvConf, KeyServiceNeverMeansPlaintext) {
   for (const std::string service : {"vault", "volcengine_kms"}) {
     const auto config = parse_config(R"({"encryption": {"enabled": true, "provider": ")" + service + "\"}}", "ov.conf");
     ASSERT_TRUE(config) << config.error().message;
-    const auto keys = open_keys(config->encryption);
-    ASSERT_FALSE(keys);
-    EXPECT_TRUE(keys.error().message.contains("only OpenViking can fetch the root key from " + service));
+    EXPECT_TRUE(config->encryption.given());
+    EXPECT_EQ(config->encryption.key_service, service);
   }
 }
 

@@ -43,9 +43,11 @@ def servers(tmp_path, minio):  # noqa: F811
             f"cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip 127.0.0.1"))
         redis_cli(cluster, "CLUSTER", "ADDSLOTSRANGE", "0", "16383")
         main = stack.enter_context(redis_server(
-            f"tls-port {tls}\ntls-cert-file {pem}\ntls-key-file {pem}\ntls-auth-clients no\nuser app on >data ~* +@all"))
+            f"tls-port {tls}\ntls-cert-file {pem}\ntls-key-file {pem}\ntls-auth-clients no\n"
+            "user app on >data ~* +@all"))
         sentinel = stack.enter_context(redis_server(
-            f"sentinel monitor main 127.0.0.1 {main} 1\nuser default off\nuser watcher on >watch &* +@all", "--sentinel"))
+            f"sentinel monitor main 127.0.0.1 {main} 1\nuser default off\nuser watcher on >watch &* +@all",
+            "--sentinel"))
         assert wait_until(lambda: "cluster_state:ok" in redis_cli(cluster, "CLUSTER", "INFO"))
         yield {"redis": f"redis://127.0.0.1:{main}", "tls": f"rediss://127.0.0.1:{tls}",
                "sentinel": f"redis://127.0.0.1:{sentinel}", "cluster": f"redis://127.0.0.1:{cluster}",

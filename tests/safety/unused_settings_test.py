@@ -140,6 +140,15 @@ def test_ov_conf_reports_unused_keys(tmp_path):
     assert check(backups={"items": []}).returncode == CONFIG
 
 
+def test_key_service_is_valid_but_never_means_plaintext(tmp_path):
+    conf = tmp_path / "ov.conf"
+    conf.write_text(json.dumps({"storage": {"agfs": {"backend": "memory"}},
+                                "encryption": {"enabled": True, "provider": "volcengine_kms"}}))
+    for command, code in ((["config", "check"], 0), (["write", "/local/f"], CONFIG)):
+        result = ragfs("-c", conf, *command)
+        assert result.returncode == code and "only OpenViking can fetch the root key" in result.stderr, result.stderr
+
+
 def test_ineffective_flags_and_commands_are_rejected(tmp_path):
     for line in ("ls --human", "ls -l --human --json", "ls -l --agent", "grep x --flat -L 2", "grep x -C 2 -A 1",
                  "serve --address 127.0.0.1:0 --timeout 1", "serve --address 127.0.0.1:0 --bypass-cache",

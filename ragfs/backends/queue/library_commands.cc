@@ -14,7 +14,7 @@ Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string
   auto library = dynamic::ProviderLibrary::open(file, std::move(parameters_json));
   if (!library) return std::unexpected(std::move(library.error()));
   if ((*library)->supports_scripts()) {
-    const std::shared_ptr<LibraryCommands> commands(new LibraryCommands(*std::move(library)));
+    auto commands = std::make_shared<LibraryCommands>(*std::move(library));
     // Other failures may be temporary.
     const auto probe = commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(kProbeTimeoutMs));
     if (probe || probe.error().code != ErrorCode::not_supported) return commands;

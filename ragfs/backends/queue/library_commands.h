@@ -16,6 +16,8 @@ class LibraryCommands final : public CommandRunner {
  public:
   // Errors: those of ProviderLibrary::open(); config if the library cannot run Lua scripts.
   static Result<std::shared_ptr<LibraryCommands>> open(const std::string& file, std::string parameters_json);
+  // `library` must support scripts.
+  explicit LibraryCommands(std::unique_ptr<dynamic::ProviderLibrary> library);
 
   // The library decides whether it retries, so `repeat` is not used.
   Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) override;
@@ -24,8 +26,6 @@ class LibraryCommands final : public CommandRunner {
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
 
  private:
-  explicit LibraryCommands(std::unique_ptr<dynamic::ProviderLibrary> library);
-
   const std::unique_ptr<dynamic::ProviderLibrary> library_;
   const RedisScript one_command_;
 };
