@@ -257,7 +257,9 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
         const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        return lock_value_or_throw(without_gil([&] { return self.leases().is_locked(request.path, live_only); }));
+        const Result<bool> locked = without_gil([&] { return self.leases().is_locked(request.path, live_only); });
+        if (!locked) throw_error({"RuntimeError", locked.error().message});  // upstream's class, for this method only
+        return *locked;
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
   type.def("pathlock_observe", observe, arg("ctx") = py::none());

@@ -44,6 +44,12 @@ ClientError os_error(std::string_view action, int sys_errno) {
   return plugin_error(fmt::format("failed to {}: {} (os error {})", action, ::strerror(sys_errno), sys_errno));
 }
 
+// OpenViking answers 403 for AGFSPermissionDeniedError, which would blame its caller for the server's own credentials.
+bool is_storage_failure(ErrorCode code) {
+  return code == ErrorCode::io || code == ErrorCode::network || code == ErrorCode::permission_denied ||
+         code == ErrorCode::full;
+}
+
 // Upstream's localfs reports some failures as plugin errors. Returns nothing for other failures.
 std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp op) {
   const bool needs_file =
@@ -58,7 +64,6 @@ std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp 
     if (error.code == ErrorCode::invalid_operation && error.message.contains("into itself")) {
       return os_error("rename", EINVAL);
     }
-    return std::nullopt;
   }
   if (error.code == ErrorCode::directory_not_empty && op == ClientOp::remove) {
     return ClientError{"AGFSDirectoryNotEmptyError", "plugin error: directory not empty: " + error.message};
@@ -70,8 +75,23 @@ std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp 
     if (op == ClientOp::make_parents) return os_error("create parent directories", ENOTDIR);
     if (op == ClientOp::create || op == ClientOp::mkdir || op == ClientOp::write) return os_error(action, ENOTDIR);
   }
-  if (error.sys_errno == ENAMETOOLONG) return os_error(action, ENAMETOOLONG);
+  if (error.sys_errno == ENAMETOOLONG && op != ClientOp::rename) return os_error(action, ENAMETOOLONG);
+  const bool system_call_failed = error.sys_errno == EROFS || (error.sys_errno != 0 && is_storage_failure(error.code));
+  if (system_call_failed) return plugin_error(error.text());
   return std::nullopt;
+}
+
+// Upstream reports a failure of the server or database behind s3fs, sqlfs and queuefs as an internal error.
+std::optional<ClientError> translate_server_error(const Error& error, std::string_view plugin, ClientOp op) {
+  if (plugin == "queuefs" && error.message.starts_with("queues in Redis")) {
+    return ClientError{"AGFSTimeoutError", error.text()};
+  }
+  const bool wrong_bucket = plugin == "s3fs" && error.code == ErrorCode::config && op != ClientOp::other;
+  const bool missing_file = error.code == ErrorCode::not_found && error.sys_errno == ENOENT;
+  // In queuefs, permission_denied without an errno means that a control file is used in the wrong direction.
+  const bool misuse = plugin == "queuefs" && error.code == ErrorCode::permission_denied && error.sys_errno == 0;
+  if (!wrong_bucket && !missing_file && (misuse || !is_storage_failure(error.code))) return std::nullopt;
+  return ClientError{"AGFSInternalError", "internal error: " + error.text()};
 }
 
 }  // namespace
@@ -79,6 +99,9 @@ std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp 
 ClientError to_client_error(const Error& error, std::string_view plugin, ClientOp op) {
   if (plugin == "localfs") {
     if (const auto translated = translate_localfs_error(error, op)) return *translated;
+  }
+  if (plugin == "s3fs" || plugin == "sqlfs" || plugin == "queuefs") {
+    if (const auto translated = translate_server_error(error, plugin, op)) return *translated;
   }
   if (plugin == "serverinfofs" && error.code == ErrorCode::read_only) return plugin_error(error.message);
   if (plugin == "memfs" && op == ClientOp::remove && error.code == ErrorCode::directory_not_empty) {

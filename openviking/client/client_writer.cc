@@ -49,8 +49,11 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   auto written = with_parents(ctx, location, [&] {
     return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
   });
-  if (!written) return std::unexpected(to_client_error(written.error(), location.plugin(), ClientOp::write));
-  return data.size();
+  if (written) return data.size();
+  // Upstream's encryption, unlike its localfs, has an exception class for this.
+  const bool is_encrypted = location.mount.file_system->traits().reads_whole;
+  const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
+  return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));
 }
 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
@@ -84,7 +87,10 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
   auto touched = lock_and_touch(ctx, location);
   // If upstream cannot create the file, it tries to read and rewrite it, and reports the error of that read.
   if (touched || info || location.plugin() == "queuefs") return touched;
-  if (touched.error().type == "AGFSTimeoutError" || touched.error().type == "AGFSNetworkError") return touched;
+  // The failure of a server must not look like a missing file.
+  const bool has_server = location.plugin() == "s3fs" || location.plugin() == "sqlfs";
+  const std::string& type = touched.error().type;
+  if (type == "AGFSTimeoutError" || (has_server && type == "AGFSInternalError")) return touched;
   return not_found_error(location.in_mount().text());
 }
 
