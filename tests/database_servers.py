@@ -39,13 +39,26 @@ def postgresql(tmp_path):
             yield {"backend": "postgresql", "port": port, "user": "ragfs", "database": "postgres"}
 
 
-@pytest.fixture
-def mariadb(tmp_path):
+def serve_mariadb(tmp_path, *more_options: str):
     options = ["--no-defaults", f"--datadir={tmp_path}", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
                "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]
     (tmp_path / "tree").mkdir()  # an empty database
     with reserved_port() as port:
         command = ["/usr/sbin/mariadbd", *options, "--skip-grant-tables", f"--port={port}", "--bind-address=127.0.0.1",
-                   f"--socket={tmp_path}/socket"]
+                   f"--socket={tmp_path}/socket", *more_options]
         with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL):
             yield {"backend": "mariadb", "port": port, "user": "ragfs", "database": "tree"}
+
+
+@pytest.fixture
+def mariadb(tmp_path):
+    yield from serve_mariadb(tmp_path)
+
+
+@pytest.fixture
+def mariadb_with_tls(tmp_path):
+    """Rejects connections without TLS. The certificate is self-signed."""
+    key, certificate = tmp_path / "key.pem", tmp_path / "certificate.pem"
+    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
+         "/CN=localhost", "-keyout", key, "-out", certificate])
+    yield from serve_mariadb(tmp_path, f"--ssl-cert={certificate}", f"--ssl-key={key}", "--require-secure-transport")

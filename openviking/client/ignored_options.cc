@@ -44,8 +44,11 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
     return {.strings = {"backend"}};
   }
   if (type == "sqlfs") {
-    if (sqlite || !backend.is_string() || !is_set("backend")) return {.strings = {"backend", "db_path"}};
-    return {.strings = {"backend", "host", "user", "password", "database"}, .integers = {"port", "stall_timeout_ms"}};
+    if (sqlite || !backend.is_string() || !is_set("backend")) {
+      return {.strings = {"backend", "db_path"}, .integers = {"busy_timeout_ms"}};
+    }
+    return {.strings = {"backend", "host", "user", "password", "database"},
+            .integers = {"port", "busy_timeout_ms", "stall_timeout_ms"}};
   }
   if (type != "s3fs") return {};
   BackendOptions s3{

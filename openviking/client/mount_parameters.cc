@@ -83,6 +83,7 @@ Result<void> parse_sqlfs(const Json& parameters, SqlSection& sql) {
     int64_t unused = 0;
     if (auto read = read_integer(parameters, key, unused); !read) return read;
   }
+  if (auto read = read_integer(parameters, "busy_timeout_ms", sql.busy_timeout_ms); !read) return read;
   read_text(parameters, "db_path", sql.db_path);
   std::string backend = "sqlite";
   read_text(parameters, "backend", backend);

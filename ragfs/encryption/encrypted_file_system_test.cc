@@ -2,7 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include <array>
 #include <atomic>
+#include <functional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -54,6 +56,23 @@ TEST_F(EncryptedTenants, StorageContainsNoPlaintext) {
   EXPECT_EQ(stored("/acme/f").find("word"), std::string::npos);
   ASSERT_EQ(kind(fs->touch(ctx, P("/acme/new"))), "ok");
   EXPECT_TRUE(is_sealed(stored("/acme/new")));
+}
+
+// Files with an internal name are stored unencrypted.
+TEST_F(EncryptedTenants, ContentSurvivesMovesToAndFromInternalNames) {
+  const std::function<std::string(PathView, PathView)> transfers[] = {
+      [&](PathView from, PathView to) { return kind(fs->rename(ctx, from, to)); },
+      [&](PathView from, PathView to) { return kind(fs->replace(ctx, from, to)); },
+      [&](PathView from, PathView to) { return kind(fs->copy(ctx, from, to)); },
+      [&](PathView from, PathView to) { return kind(fs->copy_many(ctx, std::array{CopyItem{from, to}}).front()); }};
+  for (const auto& transfer : transfers) {
+    put("/acme/f", "text");
+    ASSERT_EQ(transfer(P("/acme/f"), P("/acme/.redirect.json")), "ok");
+    EXPECT_EQ(get("/acme/.redirect.json"), "text");
+    ASSERT_EQ(transfer(P("/acme/.redirect.json"), P("/acme/g")), "ok");
+    EXPECT_EQ(get("/acme/g"), "text");
+    EXPECT_TRUE(is_sealed(stored("/acme/g")));
+  }
 }
 
 TEST_F(EncryptedTenants, ReportsPlaintextSizesAndHidesTheGuardFile) {

@@ -218,3 +218,11 @@ def test_tokens_from_a_file():
                 assert status == (200 if name == token else 401), f"{key} {arguments} {name}"
     with Server("tokens_file: none") as server:
         assert "none" in server.start_error, f"a missing file prevents the start: {server.start_error}"
+
+
+def test_serverinfofs_rejects_mutations_as_read_only():
+    with Server(mounts="      - {path: /info, type: serverinfofs}\n") as server:
+        for method, route in (("PUT", "files?path=/info/version"), ("DELETE", "files?path=/info/version"),
+                              ("POST", "files?path=/info/new"), ("POST", "directories?path=/info/new")):
+            status, response = server.json(method, f"/api/v1/{route}")
+            assert (status, response["kind"]) == (403, "read_only"), route

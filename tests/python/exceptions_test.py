@@ -33,5 +33,6 @@ def test_openviking_exports_every_class_that_the_module_names():
     """The module raises RuntimeError in place of a class that it cannot find."""
     sources = [file for folder in ("openviking", "python") for file in (ROOT / folder).rglob("*.cc")]
     named = {name for file in sources for name in re.findall(r'"((?:AGFS|Git)\w+Error)"', file.read_text())}
-    exported = set(re.findall(r"\w+Error", (upstream.package() / "openviking/pyagfs/__init__.py").read_text()))
+    exports = upstream.package().joinpath("openviking", "pyagfs", "__init__.py").read_text()
+    exported = set(re.findall(r"\w+Error", exports))
     assert len(named) > 15 and named <= exported

@@ -1,8 +1,4 @@
-"""Compares PrivacyMatcher and PrivacyExtractor with upstream's on random texts built from the rules' keywords.
-
-The extractor may differ on one text in 2,000, because upstream treats misplaced Markdown delimiters differently. The
-two agreed on all of 14,000 real files.
-"""
+"""PrivacyMatcher and PrivacyExtractor give upstream's results on random texts built from the rules' keywords."""
 
 import json
 import sys
@@ -10,25 +6,40 @@ import sys
 import pytest
 
 from support import FULL, run, stress_seed
-from workers import HERE, OURS, worker_env
-
-pytestmark = pytest.mark.integration
+from workers import HERE, OURS, run_python, worker_env
 
 TEXTS = 400_000 if FULL else 40_000
-MAX_DIFFERENT = TEXTS // 2000
 
 
+@pytest.mark.integration
 def test_privacy_matches_upstream(upstream_module):
     command = [sys.executable, HERE / "privacy_worker.py", str(stress_seed(default=7)), str(TEXTS)]
     actual, expected = (run(command, env=worker_env(module), timeout=1800).splitlines()
                         for module in (OURS, upstream_module))
     assert len(actual) == len(expected) == TEXTS
-    different = []
-    for mine, other in zip(actual, expected):
-        if mine == other:
-            continue
-        pairs = list(zip(json.loads(mine), json.loads(other), strict=True))
-        different += [f"{a[0]!r}: ours {a[1]}, upstream {b[1]}" for a, b in pairs[:1] if a != b]
-        for a, b in pairs[1:]:
-            assert a == b
-    assert len(different) <= MAX_DIFFERENT, "\n".join(sorted(different, key=len)[:20])
+    different = [f"{a[0]!r}: ours {a[1]}, upstream {b[1]}" for mine, other in zip(actual, expected) if mine != other
+                 for a, b in zip(json.loads(mine), json.loads(other), strict=True) if a != b]
+    assert not different, "\n".join(sorted(different, key=len)[:20])
+
+
+CALLS = r"""
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+extract = ragfs_python.PrivacyExtractor().extract
+matcher = ragfs_python.PrivacyMatcher({"alice": ["{{ov_privacy:alice:name}}"]})
+once = matcher.sanitize("alice and alice")[0]
+assert matcher.sanitize(once) == (once, [], [])
+# OpenViking also restores the second form, which upstream's extractor takes for a secret.
+for reference in ("{{ov_privacy:alice:key}}", "{{ ov_privacy:alice:key }}"):
+    assert extract(reference, "password") == extract(f'token="{reference}"') == extract(f"--token {reference}") == []
+assert extract("```\n`\n```\nuse `token=abc`") == [(21, 24, "token")]
+# Texts that invite quadratic time.
+for part in ("-u.", "**a ", "token=[", "{{ov_privacy:", "`` ` ", "token=${", "```\n~~~\n"):
+    extract(part * 50_000)
+print("done")
+"""
+
+
+def test_references_and_delimiters_are_not_secrets():
+    assert run_python("-c", CALLS) == "done"

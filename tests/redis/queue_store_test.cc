@@ -205,5 +205,15 @@ TEST_F(RedisQueueTest, EvictedMessageDoesNotBlockTheQueue) {
   EXPECT_EQ(await_message(*main_store), "kept");
 }
 
+TEST_F(RedisQueueTest, ClosingGivesUpOnlyItsOwnLeadership) {
+  const std::string leader = "{s}:ov:queue:recovery:leader";
+  store().reset();
+  EXPECT_EQ(server_.cli({"DBSIZE"}), "0");
+  server_.cli({"SET", leader, "another"});
+  store().reset();
+  EXPECT_EQ(server_.cli({"GET", leader}), "another");
+  EXPECT_EQ(server_.cli({"DBSIZE"}), "1");
+}
+
 }  // namespace
 }  // namespace ragfs::redis

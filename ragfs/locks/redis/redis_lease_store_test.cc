@@ -109,5 +109,17 @@ TEST_F(RedisLeaseStoreTest, RetriesFailedRelease) {
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 
+TEST_F(RedisLeaseStoreTest, RejectsHandoffThatClaimsTooMuch) {
+  ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
+  const auto handoff = [](const LockRequest& claim) { return LockHandoff{"", "us", {"/local/a/f"}, {claim}}; };
+  for (const LockRequest& claim : {LockRequest{"/local/a/f", true, {}}, LockRequest{"/local/a/g", false, {}}}) {
+    const auto adopted = theirs_.adopt(handoff(claim));
+    ASSERT_FALSE(adopted);
+    EXPECT_EQ(adopted.error().code, ErrorCode::invalid_argument);
+  }
+  RedisLeaseStore third(client(), "s", kHashExpireMs);
+  EXPECT_TRUE(third.adopt(handoff({"/local/a/f", false, {}})).value()) << "the token can still be adopted";
+}
+
 }  // namespace
 }  // namespace ragfs

@@ -1,0 +1,39 @@
+"""The SQLite queue syncs as often as the setting `durability` requires, and by default no more often than upstream."""
+
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from support import run
+from workers import OURS, worker_env
+
+pytestmark = pytest.mark.integration
+
+OPERATIONS = 900
+WORKLOAD = f"""
+import json, sys, oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+client = ragfs_python.RAGFSBindingClient(config={{"service_name": "s", "pathlock": {{"provider": "memory"}}}})
+client.mount("queuefs", "/queue", {{"backend": "sqlite", "db_path": sys.argv[1]}})
+client.mkdir("/queue/q")
+for _ in range({OPERATIONS // 3}):
+    client.write("/queue/q/enqueue", b"message")
+    client.write("/queue/q/ack", json.loads(client.read("/queue/q/dequeue"))["id"].encode())
+"""
+
+
+def count_syncs(module: Path, config: str = "") -> int:
+    folder = Path(tempfile.mkdtemp())
+    run(["strace", "-f", "--seccomp-bpf", "-e", "trace=fsync,fdatasync", "-o", folder / "trace", sys.executable, "-c",
+         WORKLOAD, folder / "queue.db"], env=worker_env(module, config))
+    return (folder / "trace").read_text().count("sync(")
+
+
+def test_queue_follows_the_durability_setting(upstream_module):
+    by_default, in_upstream = count_syncs(OURS), count_syncs(upstream_module)
+    print(f"syncs for {OPERATIONS} operations: {by_default}; upstream: {in_upstream}")
+    assert 0 < by_default <= in_upstream + 5
+    assert count_syncs(OURS, "python: {durability: sync}") >= OPERATIONS

@@ -1,0 +1,59 @@
+"""Calls to a silent server end: by a timeout, or within a second of Ctrl-C. The scenarios are in stalls_worker.py."""
+
+import json
+
+import pytest
+
+from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401
+from s3_test import KEY, SECRET, minio  # noqa: F401
+from workers import EMBEDDED, run_script
+
+
+def run_scenario(name: str, argument, config: str = "") -> None:
+    run_script("stalls_worker.py", name, json.dumps(argument), config=config)
+
+
+@pytest.fixture(params=["postgresql", "mariadb", "minio"])
+def server(request):
+    """The parameters of a mount, with the server's port."""
+    started = request.getfixturevalue(request.param)
+    if request.param != "minio":
+        return started
+    return {"bucket": "tree", "region": "us-east-1", "access_key_id": KEY, "secret_access_key": SECRET,
+            "port": int(started.rpartition(":")[2])}
+
+
+@pytest.mark.integration
+def test_silent_server(server):
+    run_scenario("interrupt_every_call", server, EMBEDDED)
+    run_scenario("time_out_only_in_silence", server)
+    run_scenario("interrupt_during_renewal", server)
+    run_scenario("abandon_mutations", server, EMBEDDED)
+
+
+@pytest.mark.integration
+def test_silent_mariadb_with_tls(mariadb_with_tls):  # noqa: F811
+    run_scenario("interrupt_every_call", mariadb_with_tls, EMBEDDED)
+
+
+@pytest.mark.full
+def test_default_timeouts(server):
+    run_scenario("time_out_by_default", server)
+
+
+@pytest.mark.parametrize("provider", ["memory", "filesystem"])
+def test_waits_for_path_locks(provider):
+    run_scenario("interrupt_lock_waits", provider)
+
+
+@pytest.mark.parametrize("kind", ["sqlfs", "queuefs"])
+def test_busy_sqlite(kind):
+    run_scenario("interrupt_busy_sqlite", kind)
+
+
+def test_silent_redis(redis):
+    run_scenario("interrupt_redis", redis.port)
+
+
+def test_redis_queue_is_created_despite_a_lost_reply(redis):
+    run_scenario("lose_the_reply_to_mkdir", redis.port)
