@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cerrno>
 
 #include "ragfs/store/disk/bucket_set.h"
@@ -96,26 +97,30 @@ void BucketFiles::add_stray(uint32_t id) {
   has_strays_.store(true);
 }
 
+// A bucket stays in strays_ until its removal is durable, so that a concurrent caller cannot find the list empty early.
 int BucketFiles::remove_strays() {
   std::vector<uint32_t> strays;
   {
     const MutexLock lock(mutex_);
-    strays.swap(strays_);
+    strays = strays_;
   }
-  std::vector<uint32_t> remaining;
+  std::vector<uint32_t> removed;
   int result = 0;
   for (const uint32_t id : strays) {
     int unlinked = io_.unlink(bucket_meta_name(id));
     if (unlinked == 0 || unlinked == -ENOENT) unlinked = unlink_all_but_meta(id);
     if (unlinked < 0) {
       result = unlinked;
-      remaining.push_back(id);
+    } else {
+      removed.push_back(id);
     }
   }
-  if (result == 0) result = io_.fsync_directory();
+  if (removed.empty()) return result;
+  if (const int synced = io_.fsync_directory(); synced < 0) return synced;
+  std::ranges::sort(removed);
   const MutexLock lock(mutex_);
-  strays_.insert(strays_.end(), remaining.begin(), remaining.end());
-  has_strays_.store(!strays_.empty() || result < 0);
+  std::erase_if(strays_, [&](uint32_t id) { return std::ranges::binary_search(removed, id); });
+  has_strays_.store(!strays_.empty());
   return result;
 }
 
