@@ -26,7 +26,7 @@ ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
 ragfs_library(clients_redis ragfs/clients/redis FEATURE REDIS DEPS ragfs_base PkgConfig::HIREDIS PkgConfig::OPENSSL)
-ragfs_library(clients_s3 ragfs/clients/s3 FEATURE S3 DEPS ragfs_base PkgConfig::OPENSSL PkgConfig::S3)
+ragfs_library(clients_s3 ragfs/clients/s3 FEATURE S3 DEPS ragfs_base PkgConfig::OPENSSL PkgConfig::S3 PkgConfig::JSON)
 ragfs_library(clients_dynamic ragfs/clients/dynamic DEPS ragfs_base ${CMAKE_DL_LIBS})
 ragfs_library(clients_sql ragfs/clients/sql DEPS ragfs_base PkgConfig::SQLITE)
 ragfs_only_with(POSTGRES ragfs_clients_sql SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)

@@ -37,6 +37,7 @@ const std::vector<int>& cpus() {
 }  // namespace
 
 Options start(int argc, char** argv) {
+  ::setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
   Options options;
   for (int i = 1; i < argc; ++i) {
     if (std::string_view(argv[i]) == "--quick") {

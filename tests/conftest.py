@@ -35,6 +35,7 @@ def pytest_collection_finish(session):
 def private_environment(monkeypatch):
     """Gives the test its own TMPDIR and XDG_STATE_HOME, and deletes both afterwards."""
     with tempfile.TemporaryDirectory(prefix="ragfs-test-") as folder:
+        monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
         monkeypatch.setenv("TMPDIR", folder)
         monkeypatch.setenv("XDG_STATE_HOME", f"{folder}/state")
         for name in ("RAGFS_CONFIG", "RAGFS_SERVER", "RAGFS_TOKEN"):

@@ -17,6 +17,7 @@ int main(int argc, char** argv) {
     std::perror(scratch.c_str());
     return EXIT_FAILURE;
   }
+  ::setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
   ::setenv("TMPDIR", scratch.c_str(), 1);
   ::setenv("XDG_STATE_HOME", (scratch + "/state").c_str(), 1);
 

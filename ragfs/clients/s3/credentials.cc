@@ -2,116 +2,143 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdlib>
-#include <map>
-#include <sstream>
 
-#include "ragfs/base/fork_guard.h"
-#include "ragfs/base/secret_file.h"
+#include "ragfs/base/interrupt.h"
 
 namespace ragfs::s3 {
 namespace {
 
-using Values = std::map<std::string, std::string>;
+constexpr int64_t kRenewAheadNs = 15 * 60 * kNsPerSec;  // as in botocore
+// These intervals protect the origin from one fetch per S3 request.
+constexpr int64_t kMinRenewIntervalNs = kNsPerSec;
+constexpr int64_t kRenewRetryNs = 10 * kNsPerSec;
+constexpr int64_t kUncertainRefreshIntervalNs = 30 * kNsPerSec;
 
-std::string_view trimmed(std::string_view text) {
-  const size_t first = text.find_first_not_of(" \t\r");
-  if (first == std::string_view::npos) return {};
-  return text.substr(first, text.find_last_not_of(" \t\r") - first + 1);
-}
-
-// Adds the keys of one INI section to `values`. Returns true if the section exists.
-bool read_section(const std::string& file, std::string_view section, Values& values) {
-  std::istringstream in(read_secret_file(file).value_or(""));  // both files are optional
-  bool inside = false;
-  bool found = false;
-  for (std::string line; std::getline(in, line);) {
-    const std::string_view text = trimmed(line);
-    if (text.empty() || text[0] == '#' || text[0] == ';') continue;
-    if (text[0] == '[') {
-      inside = text.contains(']') && trimmed(text.substr(1, text.find(']') - 1)) == section;
-      found = found || inside;
-      continue;
-    }
-    const size_t equals = text.find('=');
-    // Indented lines belong to a nested setting such as "s3 =".
-    if (!inside || equals == std::string_view::npos || line[0] == ' ' || line[0] == '\t') continue;
-    values[std::string(trimmed(text.substr(0, equals)))] = trimmed(text.substr(equals + 1));
-  }
-  return found;
-}
-
-std::string first_of(const Environment& environment, std::initializer_list<const char*> names) {
-  for (const char* name : names) {
-    const char* value = environment(name);
-    if (value != nullptr && *value != '\0') return value;
-  }
-  return "";
+Result<ExpiringCredentials> complete_keys(const Result<AwsProfile>& profile) {
+  if (!profile) return std::unexpected(profile.error());
+  if (profile->credentials.access_key_id.empty()) return fail(ErrorCode::config, "it has no keys");
+  if (profile->credentials.secret_access_key.empty()) return fail(ErrorCode::config, "the secret key is missing");
+  return ExpiringCredentials{profile->credentials};
 }
 
 }  // namespace
 
-Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment) {
-  AwsProfile out;
-  out.region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
-  out.endpoint = first_of(environment, {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
-  if (profile.empty()) {  // an explicit profile takes precedence over the environment
-    out.credentials = {first_of(environment, {"AWS_ACCESS_KEY_ID"}), first_of(environment, {"AWS_SECRET_ACCESS_KEY"}),
-                       first_of(environment, {"AWS_SESSION_TOKEN"})};
-    out.source = "AWS_ACCESS_KEY_ID in the environment";
-  }
-  const std::string named = profile.empty() ? first_of(environment, {"AWS_PROFILE"}) : profile;
-  const std::string name = named.empty() ? "default" : named;
-  const std::string home = first_of(environment, {"HOME"}) + "/.aws/";
-  const auto file = [&](const char* variable, const char* default_name) {
-    const std::string given = first_of(environment, {variable});
-    return given.empty() ? home + default_name : given;
-  };
-  const std::string credentials_file = file("AWS_SHARED_CREDENTIALS_FILE", "credentials");
-  const std::string config_file = file("AWS_CONFIG_FILE", "config");
-  Values values;
-  bool found = read_section(config_file, name == "default" ? name : "profile " + name, values);
-  Values preferred;
-  found = read_section(credentials_file, name, preferred) || found;
-  // The key, the secret and the session token must come from one file.
-  if (preferred.contains("aws_access_key_id")) {
-    values.erase("aws_secret_access_key");
-    values.erase("aws_session_token");
-  }
-  for (auto& [key, value] : preferred) values[key] = std::move(value);
-  if (!found && !named.empty() && out.credentials.access_key_id.empty()) {
-    return fail(ErrorCode::config,
-                fmt::format("AWS profile \"{}\" is neither in {} nor in {}", name, credentials_file, config_file));
-  }
-  if (out.region.empty()) out.region = values["region"];
-  if (out.endpoint.empty()) out.endpoint = values["endpoint_url"];
-  // If the environment has a key but no secret, do not fall back to the profile, which may be a different identity.
-  if (out.credentials.access_key_id.empty()) {
-    out.credentials = {values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]};
-    out.source = fmt::format("profile {} of {}", name, credentials_file);
-  }
-  return out;
-}
-
 CredentialSource::CredentialSource(Credentials given)
-    : fixed_(true), current_(std::make_shared<const Credentials>(std::move(given))) {}
+    : state_{std::make_shared<const Credentials>(std::move(given))},
+      fork_guard_([this] { abandon(&mutex_, &renewed_, &renewing_); }) {}
 
-CredentialSource::CredentialSource(std::string profile, Credentials initial)
-    : fixed_(false), profile_(std::move(profile)), current_(std::make_shared<const Credentials>(std::move(initial))) {}
-
-std::shared_ptr<const Credentials> CredentialSource::current() const {
-  const ForkSafeLock lock(mutex_);
-  return current_;
+Result<std::unique_ptr<CredentialSource>> CredentialSource::open(const std::string& profile_name,
+                                                                 const AwsProfile& profile, const std::string& region,
+                                                                 const HttpLimits& limits) {
+  using Kind = CredentialOrigin::Kind;
+  CredentialOrigin origin = profile.origin;
+  if (origin.kind == Kind::unsupported) {
+    return fail(ErrorCode::config,
+                fmt::format("{} needs SSO or a role chain; use another profile with credential_process = aws configure "
+                            "export-credentials --profile NAME --format process",
+                            origin.description));
+  }
+  if (origin.kind == Kind::web_identity && origin.url.empty()) {
+    const std::string& sts_region = profile.region.empty() ? region : profile.region;
+    origin.url = fmt::format("https://sts.{}.amazonaws.com{}/", sts_region, sts_region.starts_with("cn-") ? ".cn" : "");
+  }
+  auto source = std::make_unique<CredentialSource>(Credentials());
+  // The origin is chosen once, so that a failure never switches to another identity.
+  source->fetch_ = [=](Deadline deadline) {
+    Result<ExpiringCredentials> fetched =
+        origin.kind == Kind::keys
+            ? complete_keys(read_aws_profile(profile_name, [](const char* name) { return std::getenv(name); }))
+            : fetch_credentials(origin, limits, deadline);
+    if (!fetched) fetched.error().message = fmt::format("{}: {}", origin.description, fetched.error().message);
+    return fetched;
+  };
+  Result<ExpiringCredentials> first = source->fetch_(Deadline::never());
+  if (!first) {
+    const bool is_unconfigured = origin.kind == Kind::keys || origin.kind == Kind::instance_metadata;
+    return fail(ErrorCode::config,
+                first.error().message + (is_unconfigured ? "; set access_key_id and secret_access_key, or "
+                                                           "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a "
+                                                           "profile or a role"
+                                                         : ""));
+  }
+  {
+    const MutexLock lock(source->mutex_);
+    update(source->state_, std::move(first));
+  }
+  return source;
 }
 
-bool CredentialSource::refresh(const Credentials& rejected) {
-  if (fixed_) return false;
-  Result<AwsProfile> read = read_aws_profile(profile_, [](const char* name) { return std::getenv(name); });
-  const ForkSafeLock lock(mutex_);
-  if (read && !read->credentials.access_key_id.empty() && read->credentials != *current_) {
-    current_ = std::make_shared<const Credentials>(std::move(read->credentials));
+void CredentialSource::update(State& state, Result<ExpiringCredentials> fetched) {
+  state.error.reset();
+  if (fetched) {
+    state.credentials = std::make_shared<const Credentials>(std::move(fetched->credentials));
+    state.expires_ns = fetched->expires_ns;
+  } else {
+    state.error = std::move(fetched.error());
   }
-  return *current_ != rejected;
+  const int64_t now_ns = Clock::system().wall_ns();
+  const int64_t left_ns = state.expires_ns - now_ns;
+  int64_t delay_ns = std::max(left_ns - kRenewAheadNs, left_ns / 2);
+  if (state.error) delay_ns = std::min(delay_ns, kRenewRetryNs);
+  // New credentials that seem expired are still used: the local clock may be wrong, and AWS extends the validity of
+  // instance roles during its own outages.
+  if (!state.error && left_ns <= 0) delay_ns = kRenewRetryNs;
+  state.renew_ns = state.expires_ns == 0 ? 0 : now_ns + std::max(delay_ns, kMinRenewIntervalNs);
+}
+
+void CredentialSource::renew(Deadline deadline) {
+  Result<ExpiringCredentials> fetched = fetch_(deadline);
+  const DeferFork defer_fork;
+  const MutexLock lock(mutex_);
+  update(state_, std::move(fetched));
+  renewing_ = false;
+  renewed_.notify_all();
+}
+
+Result<std::shared_ptr<const Credentials>> CredentialSource::current(Deadline deadline) {
+  for (bool has_renewed = false;; has_renewed = true) {
+    bool is_valid = true;
+    {
+      const MutexLock lock(mutex_);
+      if (state_.renew_ns == 0) return state_.credentials;
+      const int64_t now_ns = Clock::system().wall_ns();
+      while (renewing_ && now_ns >= state_.expires_ns) {
+        if (!wait_interruptibly(renewed_, mutex_, deadline)) {
+          return fail(ErrorCode::would_block, "s3: timed out waiting for new credentials");
+        }
+      }
+      is_valid = state_.expires_ns == 0 || now_ns < state_.expires_ns;
+      if (has_renewed || renewing_ || now_ns < state_.renew_ns) {
+        if (is_valid || !state_.error) return state_.credentials;
+        return fail(state_.error->code == ErrorCode::config ? ErrorCode::permission_denied : ErrorCode::io,
+                    "s3: the credentials have expired and cannot be renewed: " + state_.error->message);
+      }
+      renewing_ = true;
+    }
+    // While the old credentials are valid, leave half of the time for the request itself.
+    renew(is_valid && !deadline.is_never() ? Deadline::in_ns(deadline.remaining_ns() / 2) : deadline);
+  }
+}
+
+bool CredentialSource::refresh(const Credentials& rejected, bool is_certain, Deadline deadline) {
+  if (!fetch_) return false;
+  const int64_t now_ns = Clock::system().wall_ns();
+  {
+    const MutexLock lock(mutex_);
+    while (renewing_) {
+      if (!wait_interruptibly(renewed_, mutex_, deadline)) return false;
+    }
+    if (*state_.credentials != rejected) return true;
+    const int64_t interval_ns = is_certain ? kMinRenewIntervalNs : kUncertainRefreshIntervalNs;
+    if (std::abs(now_ns - refreshed_ns_) < interval_ns) return false;
+    refreshed_ns_ = now_ns;
+    renewing_ = true;
+  }
+  renew(deadline);
+  const MutexLock lock(mutex_);
+  return *state_.credentials != rejected;
 }
 
 }  // namespace ragfs::s3

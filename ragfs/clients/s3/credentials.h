@@ -1,51 +1,59 @@
-// Finds the AWS credentials that sign S3 requests.
+// CredentialSource: holds the credentials that sign S3 requests, and renews them before they expire.
 //
-// The sources are, in order: explicit credentials; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; a
-// profile in ~/.aws/credentials and ~/.aws/config. AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE override these
-// paths. EC2 instance roles are not supported; an external program can write temporary credentials to the profile
-// instead.
+// There is no background thread. The first caller that finds a renewal due performs it. Other callers continue with
+// the old credentials, and wait only if those have expired.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/clients/s3/signature.h"
+#include "ragfs/clients/s3/credential_fetch.h"
 #include "ragfs/error.h"
 
 namespace ragfs::s3 {
 
-// Settings from the environment and the AWS files. A missing value is "".
-struct AwsProfile {
-  Credentials credentials;
-  std::string region;
-  std::string endpoint;
-  std::string source;  // origin of the credentials, for messages
-};
-
-using Environment = std::function<const char*(const char*)>;
-
-// An empty `profile` selects $AWS_PROFILE, or else "default". Errors: config if a named profile does not exist.
-Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment);
-
 class CredentialSource {
  public:
+  // Credentials that never change.
   explicit CredentialSource(Credentials given);
-  // Starts with `initial`. refresh() reloads `profile` from the environment and the files.
-  CredentialSource(std::string profile, Credentials initial);
+  // Obtains the first credentials from the origin in `profile`, which is the result of reading `profile_name`. `region`
+  // selects the STS endpoint if the profile has none. Errors: config, saying how to provide credentials.
+  static Result<std::unique_ptr<CredentialSource>> open(const std::string& profile_name, const AwsProfile& profile,
+                                                        const std::string& region, const HttpLimits& limits);
 
-  std::shared_ptr<const Credentials> current() const;
-  // Reloads the credentials after the server has rejected `rejected`. Returns true if the current ones are different.
-  bool refresh(const Credentials& rejected);
+  // Returns the credentials for the next request. Errors: io or permission_denied if they have expired and cannot be
+  // renewed; would_block if the deadline passes while another thread renews them.
+  Result<std::shared_ptr<const Credentials>> current(Deadline deadline);
+  // Renews the credentials after the store has rejected `rejected`. Returns true if the current ones are different.
+  // `is_certain` is false if the response gave no reason, so the request may only have lacked a permission.
+  bool refresh(const Credentials& rejected, bool is_certain, Deadline deadline);
 
  private:
-  const bool fixed_;
-  const std::string profile_;
-  mutable Mutex mutex_;
-  std::shared_ptr<const Credentials> current_ RAGFS_GUARDED_BY(mutex_);
+  // Times are wall-clock times, because the monotonic clock stops while a machine is suspended.
+  struct State {
+    std::shared_ptr<const Credentials> credentials;
+    int64_t expires_ns = 0;      // 0 = never
+    int64_t renew_ns = 0;        // time of the next regular renewal; 0 = never
+    std::optional<Error> error;  // of the last renewal
+  };
+
+  // Fetches credentials and stores the outcome. The caller has set renewing_.
+  void renew(Deadline deadline);
+  static void update(State& state, Result<ExpiringCredentials> fetched);
+
+  std::function<Result<ExpiringCredentials>(Deadline)> fetch_;  // empty for fixed credentials; set once by open()
+  Mutex mutex_;
+  CondVar renewed_;
+  bool renewing_ RAGFS_GUARDED_BY(mutex_) = false;
+  int64_t refreshed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // time of the last renewal by refresh()
+  State state_ RAGFS_GUARDED_BY(mutex_);               // changes only inside a DeferFork
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::s3

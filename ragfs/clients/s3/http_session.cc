@@ -33,8 +33,24 @@ HttpFault fault_of(CURLcode code) {
     case CURLE_UNSUPPORTED_PROTOCOL:
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_CACERT_BADFILE:
+    case CURLE_WRITE_ERROR:  // the response is too large
     case CURLE_OUT_OF_MEMORY: return HttpFault::permanent;
     default: return HttpFault::lost;
+  }
+}
+
+void set_trust_and_proxy(CURL* easy, const HttpLimits& limits, const HttpRequest& request) {
+  if (!limits.ca_file.empty()) {
+    curl_easy_setopt(easy, CURLOPT_CAINFO, limits.ca_file.c_str());
+    curl_easy_setopt(easy, CURLOPT_PROXY_CAINFO, limits.ca_file.c_str());
+  }
+  if (!limits.ca_dir.empty()) {
+    curl_easy_setopt(easy, CURLOPT_CAPATH, limits.ca_dir.c_str());
+    curl_easy_setopt(easy, CURLOPT_PROXY_CAPATH, limits.ca_dir.c_str());
+  }
+  if (request.bypass_proxy) curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
+  if (!limits.http_proxy.empty() && request.url.starts_with("http://")) {
+    curl_easy_setopt(easy, CURLOPT_PROXY, limits.http_proxy.c_str());
   }
 }
 
@@ -47,6 +63,7 @@ struct HttpSession::Transfer {
   HttpResponse response;
   char problem[CURL_ERROR_SIZE] = {};
   int64_t stall_timeout_ms = 0;
+  size_t max_response_bytes = 0;
   curl_off_t transferred_bytes = 0;
   int64_t last_progress_ns = 0;
   bool is_mutating = false;  // the method is neither GET nor HEAD
@@ -83,6 +100,7 @@ struct HttpSession::Transfer {
   static size_t on_body(char* data, size_t size, size_t count, void* self) {
     auto* const transfer = static_cast<Transfer*>(self);
     std::string& body = transfer->response.body;
+    if (body.size() + size * count > transfer->max_response_bytes) return 0;
     if (body.empty()) {
       curl_off_t expected = 0;
       curl_easy_getinfo(transfer->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &expected);
@@ -140,6 +158,7 @@ Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
   if (easy == nullptr || multi_ == nullptr) return fail(ErrorCode::internal, "cannot initialize libcurl");
   transfer->id = id;
   transfer->stall_timeout_ms = request.stall_timeout_ms;
+  transfer->max_response_bytes = request.max_response_bytes;
   transfer->last_progress_ns = Clock::system().monotonic_ns();
   for (const auto& [name, value] : request.headers) {
     // "name;" is libcurl's syntax for a header with an empty value.
@@ -155,7 +174,7 @@ Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
   curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
   curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(limits_.connect_timeout_ms));
   curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, transfer->problem);
-  if (!limits_.ca_file.empty()) curl_easy_setopt(easy, CURLOPT_CAINFO, limits_.ca_file.c_str());
+  set_trust_and_proxy(easy, limits_, request);
   if (request.method == "HEAD") {
     curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
   } else if (request.method != "GET") {
@@ -199,13 +218,12 @@ void HttpSession::collect(std::vector<Completion>& completed) {
     CURL* const easy = message->easy_handle;
     long status = 0;
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
-    // A timeout before the transfer started is a connect timeout.
-    curl_off_t connected_us = 0;
-    curl_easy_getinfo(easy, CURLINFO_PRETRANSFER_TIME_T, &connected_us);
     std::unique_ptr<Transfer> transfer = release(easy);
     HttpResponse& response = transfer->response;
     response.status = static_cast<int>(status);
-    response.fault = code == CURLE_OPERATION_TIMEDOUT && connected_us == 0 ? HttpFault::not_sent : fault_of(code);
+    response.fault = fault_of(code);
+    // A connect timeout, or a proxy that refused the tunnel.
+    if (response.fault == HttpFault::lost && !transfer->was_sent) response.fault = HttpFault::not_sent;
     if (code != CURLE_OK) {
       response.problem = transfer->problem[0] != '\0' ? transfer->problem : curl_easy_strerror(code);
     }

@@ -23,7 +23,9 @@ namespace ragfs::s3 {
 
 struct HttpLimits {
   int64_t connect_timeout_ms = 3'000;
-  std::string ca_file;  // "" = the system's CA certificates
+  std::string ca_file;     // "" = the system's CA certificates
+  std::string ca_dir;      // likewise, as a directory with hashed names
+  std::string http_proxy;  // for http:// URLs; "" = libcurl reads http_proxy and all_proxy
 };
 
 struct HttpRequest {
@@ -32,6 +34,8 @@ struct HttpRequest {
   Pairs headers;
   std::string_view body;         // must stay valid until the request has completed
   int64_t stall_timeout_ms = 0;  // the request fails if no byte is transferred for this long
+  size_t max_response_bytes = SIZE_MAX;
+  bool bypass_proxy = false;  // ignore http_proxy and similar variables
 };
 
 enum class HttpFault : uint8_t {

@@ -1,4 +1,4 @@
-#include "ragfs/clients/s3/credentials.h"
+#include "ragfs/clients/s3/aws_profile.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>

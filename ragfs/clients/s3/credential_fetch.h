@@ -1,0 +1,24 @@
+// Fetches temporary credentials from STS (web identity), a container endpoint, IMDSv2 or a credential_process.
+//
+// Error messages never contain a token or a key.
+// Thread-safety: no shared state.
+#pragma once
+
+#include <cstdint>
+
+#include "ragfs/clients/s3/aws_profile.h"
+#include "ragfs/clients/s3/http_session.h"
+
+namespace ragfs::s3 {
+
+struct ExpiringCredentials {
+  Credentials credentials;
+  int64_t expires_ns = 0;  // since 1970-01-01 UTC; 0 if they do not expire
+};
+
+// `origin` must be of a kind that is fetched, and must have a URL if it needs one. `limits` supplies the trusted CAs.
+// Returns by the deadline, and within a minute. Errors: config (the source is misconfigured or refuses); io and
+// timeout (it is unavailable).
+Result<ExpiringCredentials> fetch_credentials(const CredentialOrigin& origin, HttpLimits limits, Deadline deadline);
+
+}  // namespace ragfs::s3
