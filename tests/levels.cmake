@@ -15,7 +15,10 @@ set(integration
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^coherence[.]Full/" "^mooncake_fence[.]")
+set(full "^coherence[.]Full/" "^mooncake_fence[.]" "^contract[.].*/seaweedfs")
+
+# ./test deployment selects these in addition to tests/deployment.
+set(deployment "^contract[.].*/seaweedfs")
 
 # Must run alone, because it checks a latency bound.
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
@@ -66,7 +69,7 @@ foreach(program ${PROGRAMS})
       continue()
     endif()
     set(labels ${program})
-    foreach(label integration full serial core)
+    foreach(label integration full serial core deployment)
       foreach(pattern ${${label}})
         if(name MATCHES "${pattern}")
           list(APPEND labels ${label})

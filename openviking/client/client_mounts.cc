@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <nlohmann/json.hpp>
 
 #include "openviking/client/ignored_options.h"
@@ -22,8 +23,10 @@ Result<void> make_guard_file(FileSystem& file_system) {
   if (existing) return {};
   if (existing.error().code == ErrorCode::timeout) return std::unexpected(existing.error());
   Result<void> created = file_system.create(Context(), guard);
+  // EACCES means a missing permission. Invalid credentials still fail the mount.
   const bool is_harmless =
-      !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only);
+      !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only ||
+                   created.error().sys_errno == EACCES);
   return is_harmless ? Result<void>() : created;
 }
 
@@ -90,6 +93,8 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   }
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
   if (mount.backend->traits().control) return "";
+  for (const std::string& warning : warnings_of(*mount.backend))
+    warn(fmt::format("{}: {}", mount.config->path, warning));
   return fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
                      mount.config->path, mount.config->type, report.cached ? instance_.cache_report().provider : "none",
                      consistency_mode(report));

@@ -52,7 +52,8 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
   }
   if (type != "s3fs") return {};
   BackendOptions s3{
-      .strings = {"bucket", "region", "endpoint", "prefix", "normalize_encoding_chars", "directory_marker_mode"},
+      .strings = {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
+                  "directory_marker_mode"},
       .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"},
       .integers = {"stall_timeout_ms"}};
   if (is_set("access_key_id") && is_set("secret_access_key")) {
@@ -106,11 +107,12 @@ std::vector<std::string> ignored_client_options(const Json& config) {
 }
 
 Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const Json& parameters) {
+  const BackendOptions options = backend_options(type, parameters);
   for (const char* key : {"tls", "ca_file", "encrypted", "read_only", "cache", "revalidate_ms", "profile"}) {
-    if (is_unset(parameters.value(key, Json()))) continue;
+    const Json value = parameters.value(key, Json());
+    if (is_unset(value) || (value.is_string() && std::ranges::count(options.strings, key) > 0)) continue;
     return fail(ErrorCode::config, fmt::format("'{}' is not supported by mount(); remove it", key));
   }
-  const BackendOptions options = backend_options(type, parameters);
   OptionNames used = options.integers;
   used.insert(used.end(), {"durability", "server_encryption_enabled", "primary_encryption_enabled"});
   std::vector<std::string> warnings;

@@ -116,6 +116,8 @@ void parse_s3fs(const Json& parameters, S3Section& s3) {
   read_text(parameters, "region", s3.region);
   read_text(parameters, "endpoint", s3.endpoint);
   read_text(parameters, "prefix", s3.prefix);
+  read_text(parameters, "profile", s3.profile);
+  read_text(parameters, "ca_file", s3.ca_file);
   read_text(parameters, "access_key_id", s3.access_key_id);
   read_text(parameters, "secret_access_key", s3.given_secret_access_key);
   read_text(parameters, "session_token", s3.given_session_token);

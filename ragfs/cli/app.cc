@@ -216,6 +216,8 @@ class CommandLine {
     cp->add_option("FROM", cp_.from, "source path")->required();
     cp->add_option("TO", cp_.to, "destination path, or an existing directory")->required();
     cp->add_flag("-r,--recursive", cp_.recursive, "include directories and their contents");
+    cp->add_flag("-T,--no-target-directory", cp_.no_target_directory,
+                 "copy onto TO instead of into it; repeats an interrupted copy");
   }
 
   void add_cache_commands() {

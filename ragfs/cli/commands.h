@@ -103,6 +103,7 @@ struct CpOptions {
   std::string from;
   std::string to;
   bool recursive = false;
+  bool no_target_directory = false;
 };
 ExitCode run_cp(Session& session, const CpOptions& options);
 

@@ -9,6 +9,7 @@
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/progress.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
 namespace {
@@ -16,9 +17,31 @@ namespace {
 // Returns the destination path. As with POSIX mv and cp, if `to` is an existing directory, the result is inside it.
 Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView from, PathView to) {
   const auto existing = fs.stat(context, to);
-  if (!existing && existing.error().code != ErrorCode::not_found) return std::unexpected(existing.error());
+  // S3 credentials may allow writing a path but not listing it.
+  if (!existing && existing.error().code != ErrorCode::not_found &&
+      existing.error().code != ErrorCode::permission_denied) {
+    return std::unexpected(existing.error());
+  }
   if (!existing || !existing->is_dir() || from == to || from.is_root()) return Path(to);
   return Path::join(to, from.name());
+}
+
+// An interrupted move has already created `to`. Repeating the command must not move the rest to a path inside it.
+Result<Path> resolve_move_target(Instance& instance, const Context& context, PathView from, PathView to) {
+  Result<Path> target = resolve_target(instance.fs(), context, from, to);
+  const Result<Mount> mount = instance.table().mount_of(from);
+  if (!target || target->view() == to || !mount || !to.is_within(mount->path)) return target;
+  const auto in_mount = [&](PathView path) {
+    return Path::parse(path.text().substr(mount->path.view().is_root() ? 0 : mount->path.text().size()))
+        .value_or(Path());
+  };
+  for (const MountedBackend& mounted : instance.backends()) {
+    if (mounted.path != mount->path.text()) continue;
+    const Result<bool> unfinished = is_unfinished_move(*mounted.backend, context, in_mount(from), in_mount(to));
+    if (!unfinished) return std::unexpected(unfinished.error());
+    if (*unfinished) return Path(to);
+  }
+  return target;
 }
 
 struct CopyCounts {
@@ -142,13 +165,14 @@ class TreeCopy {
   std::set<std::string> unreadable_;  // directories of the source
 };
 
-template <typename Body>
+// `resolve` maps the two arguments to the destination path.
+template <typename Resolve, typename Body>
 ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
-                        const std::string& raw_to, const Body& body) {
+                        const std::string& raw_to, const Resolve& resolve, const Body& body) {
   return with_path(session, command, raw_from, [&](Instance& instance, const Context& context, PathView from) {
     const auto to = Path::parse(raw_to);
     if (!to) return session.console().report(command, to.error());
-    const auto target = resolve_target(instance.fs(), context, from, *to);
+    const auto target = resolve(instance, context, from, *to);
     if (!target) return report_path_error(session, command, *to, target.error());
     return body(instance.fs(), context, from, target->view());
   });
@@ -157,7 +181,7 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
 }  // namespace
 
 ExitCode run_mv(Session& session, const MvOptions& options) {
-  return with_two_paths(session, "mv", options.from, options.to,
+  return with_two_paths(session, "mv", options.from, options.to, resolve_move_target,
                         [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
                           if (auto result = fs.rename(context, from, to); !result) {
                             return report_path_error(session, "mv", from, result.error());
@@ -172,8 +196,12 @@ ExitCode run_mv(Session& session, const MvOptions& options) {
 }
 
 ExitCode run_cp(Session& session, const CpOptions& options) {
+  const auto resolve = [&](Instance& instance, const Context& context, PathView from, PathView to) -> Result<Path> {
+    return options.no_target_directory ? Path(to) : resolve_target(instance.fs(), context, from, to);
+  };
   return with_two_paths(
-      session, "cp", options.from, options.to, [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
+      session, "cp", options.from, options.to, resolve,
+      [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
         const auto info = fs.stat(context, from);
         if (!info) return report_path_error(session, "cp", from, info.error());
         TreeCopy copy(session, fs, context);
@@ -194,8 +222,9 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
           json["failed"] = copy.counts().failed;
           session.console().print_json(std::move(json));
         } else if (copy.counts().failed > 0 && copy.counts().files + copy.counts().directories > 0) {
-          session.console().warn("cp", fmt::format("{} not copied; all others were copied",
-                                                   format_quantity(copy.counts().failed, "entry", "entries")));
+          session.console().warn(
+              "cp", fmt::format("{} not copied; all others were copied; to finish, run cp -r -T {} {}",
+                                format_quantity(copy.counts().failed, "entry", "entries"), from.text(), to.text()));
         }
         return code;
       });

@@ -89,6 +89,9 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   auto server = server::HttpServer::start(**instance, config.server, RAGFS_VERSION);
   if (!server) return console.report("serve", server.error());
   for (const std::string& warning : (*instance)->warnings()) console.warn("serve", warning);
+  if (!config.server.read_only) {
+    for (const std::string& warning : (*instance)->backend_warnings()) console.warn("serve", warning);
+  }
   if (console.json()) {
     console.print_json({{"url", (*server)->url()}});
   } else {

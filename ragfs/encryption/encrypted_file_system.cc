@@ -151,7 +151,9 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
   ctx.deadline = Deadline::in_ms(kTimeoutMs);
   const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
   if (!guard && is_interrupted()) return std::unexpected(guard.error());
-  if (!guard && guard.error().code == ErrorCode::permission_denied && backend.stat(ctx, guard_path())) {
+  // An empty guard marks unencrypted storage, so it need not be readable.
+  if (!guard && guard.error().code == ErrorCode::permission_denied &&
+      backend.stat(ctx, guard_path()).value_or(FileInfo()).size > 0) {
     return fail(
         ErrorCode::permission_denied,
         fmt::format("{} shows whether the storage is encrypted; allow this user to read it", guard_path().text()));

@@ -360,9 +360,36 @@ Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const
 
 std::vector<std::string> warnings_of(const FileSystem& backend) {
   if constexpr (feature::kS3.built) {
-    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return store->warnings();
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) {
+      (void)check_lock_files(backend);  // the store keeps the result
+      return store->warnings();
+    }
   }
   return {};
+}
+
+Result<void> check_lock_files(const FileSystem& backend) {
+  if constexpr (feature::kS3.built) {
+    constexpr int64_t kTimeoutMs = 5'000;
+    const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend);
+    // If the store is unreachable or read-only now, s3fs repeats the test before it writes a lock file.
+    if (store != nullptr &&
+        !store->supports_conditional_writes({.deadline = Deadline::in_ms(kTimeoutMs)}).value_or(true)) {
+      return fail(
+          ErrorCode::config,
+          "pathlock.provider filesystem needs conditional writes (If-None-Match, If-Match), which this S3 store "
+          "does not enforce; set pathlock.provider to memory (one process) or cache (Redis)");
+    }
+  }
+  return {};
+}
+
+Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to) {
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend))
+      return store->is_unfinished_move(ctx, from, to);
+  }
+  return false;
 }
 
 const s3::S3Stats* s3_stats_of(const FileSystem& backend) {

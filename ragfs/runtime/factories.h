@@ -41,8 +41,14 @@ Result<void> check_provider_available(const CacheConfig& cache);
 Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
                                                  std::shared_ptr<redis::RedisClient> redis = nullptr);
 
-// Returns the warnings about an open backend, one sentence each. Does no I/O.
+// Returns the warnings about an open backend, one sentence each. For S3, this tests conditional writes.
 std::vector<std::string> warnings_of(const FileSystem& backend);
+
+// Errors: config if the backend's storage is known to be unable to hold lock files.
+Result<void> check_lock_files(const FileSystem& backend);
+
+// Whether backend.rename(from, to) would finish a move that was interrupted. Errors: those of the storage.
+Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to);
 
 // Returns the request statistics of an s3fs backend, or nullptr for other backends. Valid as long as the backend.
 const s3::S3Stats* s3_stats_of(const FileSystem& backend);

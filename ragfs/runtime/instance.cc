@@ -143,6 +143,10 @@ Result<void> Instance::start_cache(const OpenedMount& first, std::shared_ptr<Log
 }
 
 Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report) {
+  if (config_.pathlock.provider == "filesystem") {
+    if (auto usable = check_lock_files(*mount.backend); !usable)
+      return mount_error(options.error_prefix, usable.error());
+  }
   return mounts_.attach(mount, cache(), options, report);
 }
 

@@ -88,6 +88,13 @@ inline BackendHarness make_s3_harness() {
   return {.dir = nullptr, .proxy = proxy, .fs = s3::S3FileSystem::open(config).value()};
 }
 
+// s3fs detects those conflicts itself at SeaweedFS (hierarchy.h).
+inline BackendHarness make_seaweedfs_harness() {
+  s3::S3Config config = s3_test::S3Server::shared(s3_test::S3Server::Kind::seaweedfs).fresh_config();
+  config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
+  return {.dir = nullptr, .fs = s3::S3FileSystem::open(config).value()};
+}
+
 inline BackendCase s3_case(const std::string& name, BackendHarness (*make)()) {
   return {.name = name,
           .make = make,
@@ -136,6 +143,7 @@ inline std::vector<BackendCase> all_backends() {
        .sparse_files = false},
       {.name = "localfs", .make = make_local_harness, .keeps_modes = true, .sparse_files = true},
       s3_case("s3fs", make_s3_harness),
+      s3_case("seaweedfs", make_seaweedfs_harness),
       {.name = "encrypted", .make = make_encrypted_harness, .keeps_modes = true, .sparse_files = false},
       {.name = "sqlite",
        .make = make_sqlite_harness,

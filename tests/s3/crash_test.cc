@@ -68,6 +68,29 @@ TEST_F(S3Crash, DirectoryRenameLeavesSourceOrTargetComplete) {
   EXPECT_EQ(kind(fs->stat(ctx, P("/from"))), "not_found");
 }
 
+TEST_F(S3Crash, RepeatedDirectoryRenameFinishesAfterEveryStep) {
+  config.batch_delete = false;  // also interrupts between two deletes
+  std::map<std::string, std::string> all;
+  bool moved = false;
+  crash_at_each_step(
+      13,
+      [&] {
+        (void)fs->remove_all(ctx, P("/to")).has_value();
+        for (const char* path : {"/from", "/from/empty"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
+        for (const char* path : {"/from/a.md", "/from/d/b.md"}) put(path, path);
+        all = contents_below("/from");
+      },
+      [&] { return moved = fs->rename(ctx, P("/from"), P("/to")).has_value(); },
+      [&] {
+        if (!moved) {
+          EXPECT_EQ(kind(open_second_client()->rename(ctx, P("/from"), P("/to"))), "ok");
+        }
+        EXPECT_EQ(contents_below("/to"), all);
+        EXPECT_EQ(kind(fs->stat(ctx, P("/from"))), "not_found");
+        EXPECT_EQ(fs->bucket().objects_below(ctx, config.prefix + "/")->size(), 4U) << "a move marker remains";
+      });
+}
+
 TEST_F(S3Crash, FileMoveKeepsTheDataAndReplacesAtomically) {
   for (const bool replace : {false, true}) {
     crash_at_each_step(

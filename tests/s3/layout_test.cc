@@ -144,10 +144,11 @@ TEST_F(S3Layout, BulkCopyAndRenameNeedOneRequestPerFile) {
   EXPECT_GE(copying, kObjects);
   EXPECT_LE(copying, kObjects + 2 * kPages + 1);
   EXPECT_EQ(get(to.back()), "x");
-  // Besides the copies: two listings of the source, one of the target, the batch deletes, and a probe of both paths.
+  // Besides the copies: two listings of the source, one of the target, the batch deletes, a probe of both paths, and
+  // the creation and deletion of two move markers.
   const uint64_t renaming = count_requests([&] { ASSERT_EQ(kind(fs->rename(ctx, P("/copy"), P("/moved"))), "ok"); });
   EXPECT_GE(renaming, kObjects);
-  EXPECT_LE(renaming, kObjects + 5 * kPages + 4);
+  EXPECT_LE(renaming, kObjects + 4 * kPages + 8);
   EXPECT_EQ(fs->glob(ctx, P("/moved"), "*/*", {})->entries.size(), kObjects);
   EXPECT_EQ(names("/"), (std::set<std::string>{"moved", "w"}));
 }

@@ -39,7 +39,16 @@ struct PutOptions {
   std::string only_if_etag;  // If-Match; empty for no condition
   std::string write_ids;     // for If-Match: the write IDs of the object being replaced
   std::string content_type;  // empty means application/octet-stream
+  // If the store does not support the precondition, write without it. Otherwise the write fails with not_supported.
+  bool may_drop_condition = false;
+  bool confirm = true;  // false: send no HEAD, whatever S3Config::confirm_writes says
+  bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
+
+template <typename T>
+bool is_denied(const Result<T>& result) {
+  return !result.has_value() && result.error().code == ErrorCode::permission_denied;
+}
 
 class Bucket {
  public:
@@ -50,9 +59,9 @@ class Bucket {
   static S3Request head_request(std::string key);
   // `size == 0` reads to the end of the object.
   static S3Request get_request(std::string key, uint64_t offset, uint64_t size);
-  // Lists up to `max_keys` keys that start with `prefix`, continuing at `token`. `by_directory` sets the delimiter "/",
-  // which limits the listing to one level.
-  static S3Request list_request(std::string prefix, bool by_directory, std::string token, int max_keys = 1000);
+  // Lists up to `max_keys` keys that start with `prefix`. `by_directory` sets the delimiter "/", which limits the
+  // listing to one level.
+  static S3Request list_request(std::string prefix, bool by_directory, size_t max_keys = 1000);
 
   // parse_head() and parse_get() return nullopt if the object does not exist. Errors: see error_of().
   Result<std::optional<ObjectMeta>> parse_head(Result<S3Response> response) const;
@@ -70,9 +79,22 @@ class Bucket {
                 const std::function<void(size_t, Result<S3Response>)>& on_response) const;
 
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
-  // Passes each page to `on_page` until it returns false. Keys up to and including `after` are skipped.
-  Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory,
-                    const std::function<bool(ListingPage&&)>& on_page, const std::string& after = "") const;
+  using PageSink = std::function<bool(ListingPage&&)>;
+  // Passes each page to `on_page` until it returns false. Keys up to and including `after` may be skipped.
+  Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
+                    const std::string& after = "") const;
+  // Lists all objects whose keys start with `prefix`.
+  Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
+
+  // At least `count` objects below a prefix, or all if there are fewer. They include the marker, if there is one.
+  using FirstObjects = Result<std::vector<ListedObject>>;
+  std::vector<FirstObjects> first_objects(const Context& ctx, const std::vector<std::string>& prefixes,
+                                          size_t count) const;
+  // The two steps of first_objects(). The second may send more requests, so the caller must hold no RequestGroup.
+  S3Request first_objects_request(std::string prefix, size_t count) const;
+  FirstObjects parse_first_objects(const Context& ctx, const std::string& prefix, size_t count,
+                                   Result<S3Response> response) const;
+  bool is_known_hierarchical() const { return endpoint_->features.key_namespace == Namespace::hierarchical; }
 
   struct Put {
     std::string key;
@@ -80,7 +102,7 @@ class Bucket {
     PutOptions options;
   };
   // Holds nullopt if the precondition failed. Errors: not_found (with only_if_etag); not_a_directory and is_a_directory
-  // (from stores that are backed by a file system).
+  // (from stores that are backed by a file system); not_supported (see PutOptions::may_drop_condition).
   using PutResult = Result<std::optional<ObjectMeta>>;
   std::vector<PutResult> put_many(TrackedCall& call, const std::vector<Put>& puts) const;
   PutResult put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
@@ -92,6 +114,9 @@ class Bucket {
   // With `only_unchanged`, objects whose ETag has changed are kept if the store supports conditional deletes.
   // Errors: io or permission_denied, with the first key that was not deleted and the number of such keys.
   Result<void> remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const;
+  // Like remove_many(), but deletes files before markers. Stores backed by a file system only delete the marker of an
+  // empty directory.
+  Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
 
   struct Copy {
     std::string from;
@@ -100,16 +125,16 @@ class Bucket {
     std::string etag;  // of the source
   };
   enum class OnFailure : uint8_t { stop, keep_going };
-  // Runs server-side copies in parallel and returns the metadata of each target, in input order.
+  // Runs server-side copies in parallel and returns the metadata of each target, in input order. If the store
+  // cannot copy, the objects are downloaded and uploaded one by one.
   // Errors: not_found (the source is missing); cancelled (skipped because another copy failed).
   std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure on_failure) const;
 
  private:
   S3Request copy_request(const std::string& from, const std::string& to) const;
   Result<void> check_delete(const Result<S3Response>& response, std::string_view target) const;
-  // Appends the keys that were not deleted to `failed_keys`. Returns false if the store rejected the batch because it
-  // does not support ETag conditions in DeleteObjects.
-  Result<bool> remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+  // Appends the keys that were not deleted to `failed_keys`. Errors: not_supported if the store rejects DeleteObjects.
+  Result<void> remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
                                  std::vector<FailedKey>& failed_keys) const;
   Result<void> remove_individually(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
                                    std::vector<FailedKey>& failed_keys) const;
@@ -126,7 +151,10 @@ class Bucket {
     std::string id;  // see kWriteIdHeader; empty for an unconditional write
     Result<S3Response> response;
     ObjectMeta meta;
+    bool confirm = true;  // see PutOptions
   };
+  // Returns for each write whether it can be sent.
+  std::vector<Result<void>> prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const;
   SentWrite send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
   Result<S3Response> send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
                                  SentWrite& sent) const;
@@ -137,6 +165,7 @@ class Bucket {
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
   PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;
+  Result<ObjectMeta> copy_through_client(TrackedCall& call, const Copy& copy) const;
   Result<ObjectMeta> copy_large(TrackedCall& call, Copy item) const;
   Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
 

@@ -4,6 +4,8 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/bucket.h"
+#include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs::s3 {
@@ -28,7 +30,7 @@ Pairs write_headers(const PutOptions& options, std::string& id) {
   Pairs headers;
   headers.emplace_back("content-type",
                        options.content_type.empty() ? "application/octet-stream" : options.content_type);
-  if (options.only_new || !options.only_if_etag.empty()) {
+  if (options.is_conditional()) {
     id = random_uuid();
     const std::string ids = options.write_ids.empty() ? id : id + "," + options.write_ids;
     headers.emplace_back(kWriteIdHeader, ids.substr(0, kMaxWriteIdBytes));
@@ -37,12 +39,14 @@ Pairs write_headers(const PutOptions& options, std::string& id) {
 }
 
 S3Request delete_request(const std::string& key, const std::string& only_if_etag) {
-  S3Request request{.method = "DELETE", .key = key};
+  S3Request request{.method = "DELETE", .key = key, .conditions_are_optional = true};
   if (!only_if_etag.empty()) request.headers.emplace_back("if-match", fmt::format("\"{}\"", only_if_etag));
   return request;
 }
 
-void add_conditions(const PutOptions& options, Pairs& headers) {
+void add_conditions(const PutOptions& options, S3Request& request) {
+  Pairs& headers = request.headers;
+  request.conditions_are_optional = options.may_drop_condition;
   if (options.only_new) headers.emplace_back("if-none-match", "*");
   if (!options.only_if_etag.empty()) headers.emplace_back("if-match", fmt::format("\"{}\"", options.only_if_etag));
 }
@@ -79,6 +83,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
   S3Request begin{.method = "POST", .key = upload.key, .query = {{"uploads", ""}}};
   begin.headers = write_headers(options, sent.id);
   Result<S3Response> response = group.run(std::move(begin));
+  if (response && response->is_not_implemented()) endpoint_->features.set_missing(StoreFeature::multipart_upload);
   if (!response || !response->ok()) return response;
   const Result<std::string> upload_id = parse_upload_id(response->http.body);
   if (!upload_id) return std::unexpected(upload_id.error());
@@ -88,7 +93,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
   if (etags) {
     S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
     complete.query = {{"uploadId", *upload_id}};
-    add_conditions(options, complete.headers);
+    add_conditions(options, complete);
     response = group.run(std::move(complete));
     if (response && response->ok()) {
       if (const Result<StoredObject> stored = parse_stored(response->http.body)) sent.meta.etag = stored->etag;
@@ -124,25 +129,50 @@ Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
   return send_upload(call, {put.key, put.data.size(), count, part}, put.options);
 }
 
+std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const {
+  std::vector<std::string> keys;
+  for (const Put& put : puts) keys.push_back(put.key);
+  std::vector<Result<void>> results = prepare_keys(*this, call, keys);
+  for (size_t i = 0; i < puts.size(); ++i) {
+    if (!results[i] || !puts[i].options.is_conditional() || puts[i].options.may_drop_condition) continue;
+    const Result<bool> supported = supports_put_conditions(*this, call.ctx, keys[i]);
+    if (!supported) {
+      results[i] = std::unexpected(supported.error());
+    } else if (!*supported) {
+      results[i] = fail(ErrorCode::not_supported,
+                        fmt::format("s3 PUT {}: the store does not enforce conditional writes; for path locks, set "
+                                    "pathlock.provider to memory or cache; for snapshots, set git.backend to local",
+                                    keys[i]));
+    }
+  }
+  return results;
+}
+
 std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
+  const std::vector<Result<void>> prepared = prepare_puts(call, puts);
+  const auto can_upload_parts = [&] { return !endpoint_->features.lacks(StoreFeature::multipart_upload); };
   std::vector<SentWrite> sent;
   std::vector<std::string> keys;
   std::vector<size_t> small;
   for (size_t i = 0; i < puts.size(); ++i) {
     keys.push_back(puts[i].key);
-    if (puts[i].data.size() > config().part_bytes) {
-      sent.push_back(send_large(call, puts[i]));
+    if (!prepared[i]) {
+      sent.push_back({"", std::unexpected(prepared[i].error()), {}});
       continue;
     }
-    sent.push_back({"", fail(ErrorCode::internal, "not sent"), {}});
-    sent.back().meta.size = puts[i].data.size();
+    if (puts[i].data.size() > config().part_bytes && can_upload_parts()) {
+      sent.push_back(send_large(call, puts[i]));
+      if (can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
+      sent.pop_back();
+    }
+    sent.push_back({"", fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
     small.push_back(i);
   }
   const auto make_request = [&](size_t n) {
     const Put& put = puts[small[n]];
     S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
     request.headers = write_headers(put.options, sent[small[n]].id);
-    add_conditions(put.options, request.headers);
+    add_conditions(put.options, request);
     return request;
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
@@ -169,8 +199,8 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
   for (size_t i = 0; i < sent.size(); ++i) {
     const Result<S3Response>& response = sent[i].response;
     if (!response) continue;
-    const bool needs_head =
-        response->ok() ? config().confirm_writes : response->status == 412 && response->has_unknown_attempt;
+    const bool needs_head = response->ok() ? config().confirm_writes && sent[i].confirm
+                                           : response->status == 412 && response->has_unknown_attempt;
     if (needs_head) to_check.push_back(i);
   }
   send_all(
@@ -211,18 +241,27 @@ Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
   const Result<S3Response> response = group->run(delete_request(key, only_if_etag));
-  if (response && response->status == 412) return false;
+  if (response && response->status == 412) {
+    // Some stores give this status for a missing key, which an earlier attempt of this request may have deleted.
+    if (!response->has_unknown_attempt) return false;
+    const auto current = parse_head(group->run(head_request(key)));
+    return current && !*current;
+  }
   if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
   return true;
 }
 
 Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
   if (!response) return std::unexpected(response.error());
-  if (response->ok() || response->status == 404) return {};
-  return std::unexpected(error_of(*response, fmt::format("DELETE {}", target), config()));
+  // A 404 with some other body is the error page of a proxy.
+  const bool is_missing = response->status == 404 && (response->error || response->http.body.empty());
+  if (response->ok() || is_missing) return {};
+  Error error = error_of(*response, fmt::format("DELETE {}", target), config());
+  if (error.code == ErrorCode::not_found) error.code = ErrorCode::io;
+  return std::unexpected(std::move(error));
 }
 
-Result<bool> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
                                        std::vector<FailedKey>& failed_keys) const {
   std::vector<std::string> bodies;
   for (size_t i = 0; i < objects.size(); i += kMaxDeleteBatchKeys) {
@@ -234,20 +273,20 @@ Result<bool> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
     request.headers.emplace_back("content-md5", md5_base64(bodies[i]));
     return request;
   };
-  bool conditions_supported = true;
-  const Result<void> result =
-      run_requests(group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) {
-        if (response && response->error && response->error->code == "MalformedXML") conditions_supported = false;
+  return run_requests(
+      group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) -> Result<void> {
+        if (response && (response->is_not_implemented() || response->status == 400 || response->status == 404)) {
+          return fail(ErrorCode::not_supported, "DeleteObjects");
+        }
         if (Result<void> status = check_delete(response, "(batch)"); !status) return status;
-        Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
-        if (!failed) return Result<void>(std::unexpected(std::move(failed.error())));
-        std::ranges::copy_if(*failed, std::back_inserter(failed_keys),
-                             [](const auto& key) { return key.code != "NoSuchKey"; });
-        return Result<void>();
+        const Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
+        if (!failed) return std::unexpected(failed.error());
+        for (const FailedKey& key : *failed) {
+          if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
+          if (key.code != "NoSuchKey") failed_keys.push_back(key);
+        }
+        return {};
       });
-  if (!conditions_supported && only_unchanged) return false;
-  if (!result) return std::unexpected(result.error());
-  return true;
 }
 
 Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const ListedObject> objects,
@@ -268,19 +307,35 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
   std::vector<FailedKey> failed_keys;
-  if (config().batch_delete) {
-    Result<bool> done = remove_in_batches(*group, objects, only_unchanged, failed_keys);
-    // Fall back to unconditional deletes if the store does not support conditions in a batch.
-    if (done && !*done) done = remove_in_batches(*group, objects, false, failed_keys);
-    if (!done) return std::unexpected(std::move(done.error()));
-  } else if (Result<void> done = remove_individually(*group, objects, only_unchanged, failed_keys); !done) {
-    return done;
+  const bool in_batches = config().batch_delete && !endpoint_->features.lacks(StoreFeature::batch_delete);
+  Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
+  if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
+    // With conditions, the store may only have rejected those.
+    if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
+    failed_keys.clear();
+    done = remove_individually(*group, objects, only_unchanged, failed_keys);
   }
+  if (!done) return done;
   if (failed_keys.empty()) return {};
   const FailedKey& first = failed_keys.front();
   return fail(first.code == "AccessDenied" ? ErrorCode::permission_denied : ErrorCode::io,
               fmt::format("s3: {} of {} keys were not deleted; first failure: {}: {}: {}", failed_keys.size(),
                           objects.size(), first.key, first.code, first.message));
+}
+
+Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects,
+                                    bool only_unchanged) const {
+  std::vector<ListedObject> files;
+  std::vector<ListedObject> markers;
+  for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
+  if (files.size() == 1 && markers.empty()) {
+    const Result<bool> removed = remove(call, files.front().key, only_unchanged ? files.front().etag : "");
+    if (!removed) return std::unexpected(removed.error());
+    return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
+  }
+  if (Result<void> removed = remove_many(call, files, only_unchanged); !removed) return removed;
+  std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
+  return remove_many(call, markers, /*only_unchanged=*/false);
 }
 
 S3Request Bucket::copy_request(const std::string& from, const std::string& to) const {
@@ -293,6 +348,11 @@ S3Request Bucket::copy_request(const std::string& from, const std::string& to) c
 Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> response) const {
   if (!response) return std::unexpected(std::move(response.error()));
   if (const auto conflict = file_directory_conflict(*response)) return fail(*conflict, copy.to);
+  // A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored an empty object.
+  if (response->is_not_implemented() || (response->ok() && response->http.body.empty())) {
+    endpoint_->features.set_missing(StoreFeature::copy);
+    return fail(ErrorCode::not_supported, "the store cannot copy objects");
+  }
   if (!response->ok()) {
     return std::unexpected(error_of(*response, fmt::format("copying {} to {}", copy.from, copy.to), config()));
   }
@@ -305,29 +365,52 @@ Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> respo
 std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vector<Copy>& copies,
                                              OnFailure on_failure) const {
   std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
+  std::vector<std::string> targets;
+  for (const Copy& item : copies) targets.push_back(item.to);
+  const std::vector<Result<void>> prepared = prepare_keys(*this, call, targets);
+  const auto store_copies = [&] { return !endpoint_->features.lacks(StoreFeature::copy); };
   std::vector<size_t> small;
   for (size_t i = 0; i < copies.size(); ++i) {
-    if (copies[i].size <= config().max_single_copy_bytes) {
+    if (prepared[i] && copies[i].size <= config().max_single_copy_bytes) {
       small.push_back(i);
       continue;
     }
-    results[i] = copy_large(call, copies[i]);
+    results[i] = prepared[i] ? copy_large(call, copies[i]) : std::unexpected(prepared[i].error());
     if (!results[i] && on_failure == OnFailure::stop) return results;
   }
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-  if (!group) {
-    for (const size_t i : small) results[i] = std::unexpected(group.error());
-    return results;
+  if (store_copies()) {
+    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+    if (!group) {
+      for (const size_t i : small) results[i] = std::unexpected(group.error());
+      return results;
+    }
+    (void)run_requests(
+        *group, small.size(), [&](size_t n) { return copy_request(copies[small[n]].from, copies[small[n]].to); },
+        [&](size_t n, Result<S3Response> response) -> Result<void> {
+          Result<ObjectMeta>& result = results[small[n]];
+          result = parse_copy(copies[small[n]], std::move(response));
+          if (result || (on_failure == OnFailure::keep_going && store_copies())) return {};
+          return std::unexpected(result.error());
+        });
   }
-  (void)run_requests(
-      *group, small.size(), [&](size_t n) { return copy_request(copies[small[n]].from, copies[small[n]].to); },
-      [&](size_t n, Result<S3Response> response) -> Result<void> {
-        Result<ObjectMeta>& result = results[small[n]];
-        result = parse_copy(copies[small[n]], std::move(response));
-        if (result || on_failure == OnFailure::keep_going) return {};
-        return std::unexpected(result.error());
-      });
+  if (store_copies()) return results;
+  for (const size_t i : small) {
+    if (!results[i]) results[i] = copy_through_client(call, copies[i]);
+    if (!results[i] && on_failure == OnFailure::stop) break;
+  }
   return results;
+}
+
+Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {
+  Result<S3Response> response = send(call.ctx, get_request(copy.from, 0, 0));
+  const std::string content_type(response ? response->http.header("content-type") : "");
+  const Result<std::optional<Content>> source = parse_get(std::move(response));
+  if (!source) return std::unexpected(source.error());
+  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  const PutResult written = put(call, copy.to, (*source)->data.view(), {.content_type = content_type});
+  if (!written) return std::unexpected(written.error());
+  if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
+  return **written;
 }
 
 // All parts must come from one version of the source, so the copy restarts if the source is replaced.

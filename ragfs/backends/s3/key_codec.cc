@@ -53,6 +53,12 @@ Result<std::string> KeyCodec::file_key(PathView path) const {
     return fail(ErrorCode::invalid_path, fmt::format("{}... is too long for S3: the key has {} bytes, the limit is {}",
                                                      path.text().substr(0, 64), key.size(), kMaxKeyBytes));
   }
+  for (size_t at = path.text().find(kReservedPrefix); at != std::string_view::npos;
+       at = path.text().find(kReservedPrefix, at + 1)) {
+    if (path.text()[at - 1] != '/') continue;
+    return fail(ErrorCode::invalid_path,
+                fmt::format("{}: s3fs reserves names that start with {}", path.text(), kReservedPrefix));
+  }
   return key;
 }
 
@@ -64,6 +70,7 @@ Result<std::string> KeyCodec::directory_key(PathView path) const {
 }
 
 std::optional<std::string> KeyCodec::name(std::string_view component) const {
+  if (component.starts_with(kReservedPrefix)) return std::nullopt;
   std::string name;
   if (encodes_) {
     name.reserve(component.size());

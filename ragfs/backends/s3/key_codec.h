@@ -18,6 +18,8 @@
 namespace ragfs::s3 {
 
 inline constexpr size_t kMaxKeyBytes = 1024;
+// Starts the names of s3fs's own objects (directory_move.h, condition_probe.h). No path maps to them.
+inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 
 class KeyCodec {
  public:
@@ -25,7 +27,7 @@ class KeyCodec {
 
   // The common prefix of all keys of this mount: "" or "prefix/".
   const std::string& base() const { return base_; }
-  // Errors: invalid_path if the key exceeds kMaxKeyBytes.
+  // Errors: invalid_path if the key exceeds kMaxKeyBytes, or if a name is reserved.
   Result<std::string> file_key(PathView path) const;
   // The prefix of the keys below a directory; base() for the root. It is empty or ends with '/'.
   Result<std::string> directory_key(PathView path) const;

@@ -36,7 +36,6 @@ class ListingBuilder {
     const auto name = codec_.name(component);
     if (name) add({*name, 0, kDefaultDirMode, 0, FileKind::directory});
   }
-  bool empty() const { return entries_.empty(); }
   std::vector<FileInfo> build() && { return std::move(entries_); }
   const std::vector<FileInfo>& get() const { return entries_; }
 

@@ -3,8 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <charconv>
 #include <deque>
+
+#include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
@@ -25,7 +28,7 @@ int64_t backoff_ms(int attempt) {
 }
 
 bool is_transient(int status, const std::optional<S3Error>& error) {
-  if (status == 429 || status >= 500) return status != 501;
+  if (status == 408 || status == 429 || status >= 500) return status != 501;
   if (!error) return false;
   // Concurrent conditional writes (409), or a request body that was sent too slowly (400).
   return error->code == "ConditionalRequestConflict" || error->code == "OperationAborted" ||
@@ -58,12 +61,59 @@ bool is_token_error(std::string_view code) {
   return code == "ExpiredToken" || code == "InvalidToken" || code == "InvalidTokenId" || code == "TokenRefreshRequired";
 }
 
+bool has_name(const Pairs& pairs, std::string_view name) {
+  return std::ranges::any_of(pairs, [&](const auto& pair) { return pair.first == name; });
+}
+
+// Returns the feature that the request uses but can do without.
+std::optional<StoreFeature> optional_feature_of(const S3Request& request) {
+  if (has_name(request.query, "list-type") && !has_name(request.query, "continuation-token")) {
+    return StoreFeature::list_v2;
+  }
+  const bool replaces = has_name(request.headers, "if-match");
+  if (!request.conditions_are_optional || (!replaces && !has_name(request.headers, "if-none-match"))) {
+    return std::nullopt;
+  }
+  if (request.method == "DELETE") return StoreFeature::delete_condition;
+  if (request.method == "POST") return StoreFeature::upload_condition;
+  return replaces ? StoreFeature::replace_condition : StoreFeature::create_condition;
+}
+
+// Removes the part of the request that optional_feature_of() has found.
+void remove_optional_feature(S3Request& request) {
+  std::erase_if(request.headers, [](const auto& header) { return header.first.starts_with("if-"); });
+  std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
+  for (auto& [name, value] : request.query) {
+    if (name == "start-after") name = "marker";
+  }
+}
+
+// A proxy may replace this header. The namespace is then detected as described in hierarchy.h.
+Namespace namespace_of_server(std::string_view server) {
+  if (server.starts_with("SeaweedFS")) return Namespace::hierarchical;
+  return server == "AmazonS3" || server.starts_with("MinIO") ? Namespace::flat : Namespace::unknown;
+}
+
+// A server may ignore the Range header and send the whole object.
+void apply_ignored_range(const S3Request& request, S3Response& response) {
+  if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
+  std::string& body = response.http.body;
+  body.erase(0, request.range_offset);
+  if (request.range_bytes != 0 && request.range_bytes < body.size()) body.resize(request.range_bytes);
+}
+
 }  // namespace
 
-Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source)
+bool S3Response::is_not_implemented() const {
+  const std::string_view code = error ? std::string_view(error->code) : "";
+  return status == 501 || status == 405 || code == "NotImplemented" || code == "NotSupported";
+}
+
+Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source, HttpLimits limits)
     : config(settings),
+      key_base(KeyCodec(settings.prefix, "").base()),
       credentials(std::move(source)),
-      sessions({settings.connect_timeout_ms, settings.ca_file}, static_cast<size_t>(settings.max_calls)) {
+      sessions(std::move(limits), static_cast<size_t>(settings.max_calls)) {
   std::string_view rest = config.endpoint;
   std::string scheme = config.disable_tls ? "http://" : "https://";
   if (const size_t at = rest.find("://"); at != std::string_view::npos) {
@@ -74,6 +124,8 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
   const size_t slash = rest.find('/');
   host = rest.substr(0, slash);
   if (slash != std::string_view::npos) path_base = rest.substr(slash);
+  // A proxy removes the default port from the Host header, which would invalidate the signature.
+  if (host.ends_with(scheme == "http://" ? ":80" : ":443")) host.erase(host.rfind(':'));
   if (host.empty()) host = fmt::format("s3.{}.amazonaws.com", config.region);
   if (config.use_path_style) {
     path_base += "/" + config.bucket;
@@ -111,7 +163,10 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
   if (code == "NoSuchBucket") {
     return make_error(ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket));
   }
-  if (code == "SignatureDoesNotMatch") return make_error(ErrorCode::permission_denied, "check the secret access key");
+  if (code == "SignatureDoesNotMatch") {
+    return make_error(ErrorCode::permission_denied,
+                      "check the secret access key, and that no proxy changes the path or a header such as Host");
+  }
   if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
     return make_error(ErrorCode::permission_denied, "check the access key ID");
   if (is_token_error(code)) return make_error(ErrorCode::permission_denied, "renew the session token");
@@ -126,13 +181,21 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
                                              : fmt::format("the bucket is in region {}; set region to it", region));
   }
   if (response.status == 401 || response.status == 403) {
-    return make_error(ErrorCode::permission_denied,
-                      fmt::format("check the credentials and their permissions on bucket {}", config.bucket));
+    Error error = make_error(ErrorCode::permission_denied,
+                             fmt::format("check the credentials and their permissions on bucket {}", config.bucket));
+    if (code == "AccessDenied") error.sys_errno = EACCES;
+    return error;
+  }
+  if (response.status == 407) return make_error(ErrorCode::config, "add the proxy's credentials to http_proxy");
+  if (response.status == 413) {
+    return make_error(
+        ErrorCode::full,
+        fmt::format("raise the request size limit of the proxy or store to part_bytes ({})", config.part_bytes));
   }
   if (response.status == 404) return make_error(ErrorCode::not_found, "");
   if (code == "KeyTooLongError") return make_error(ErrorCode::invalid_path, "");
   if (code == "EntityTooLarge" || response.status == 507) return make_error(ErrorCode::full, "");
-  if (response.status == 501) return make_error(ErrorCode::not_supported, "");
+  if (response.is_not_implemented()) return make_error(ErrorCode::not_supported, "");
   return make_error(ErrorCode::io, "");
 }
 
@@ -154,6 +217,9 @@ RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
 
 size_t RequestGroup::start(S3Request request) {
+  if (const auto feature = optional_feature_of(request); feature && endpoint_->features.lacks(*feature)) {
+    remove_optional_feature(request);
+  }
   auto pending = std::make_unique<PendingRequest>();
   pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
@@ -176,9 +242,14 @@ void RequestGroup::send_due() {
 
 void RequestGroup::send(size_t id, PendingRequest& pending) {
   const S3Config& config = endpoint_->config;
+  auto credentials = endpoint_->credentials->current(deadline_);
+  if (!credentials) {
+    pending.result = std::unexpected(std::move(credentials.error()));
+    return;
+  }
+  pending.signed_with = *std::move(credentials);
   const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
   const std::string date = amz_date(now_s);
-  pending.signed_with = endpoint_->credentials->current();
   Pairs headers = pending.request.headers;
   headers.emplace_back("host", endpoint_->host);
   headers.emplace_back("x-amz-content-sha256", pending.body_sha256);
@@ -190,6 +261,11 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
   headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
   if (pending.request.body.data() != nullptr && pending.request.method == "POST") {
     headers.emplace_back("content-type", "application/xml");
+  }
+  if (pending.request.method == "GET" || pending.request.method == "HEAD") {
+    // For proxies. These are not signed, because a proxy may change them.
+    headers.emplace_back("cache-control", "no-cache");
+    headers.emplace_back("accept-encoding", "identity");
   }
   HttpRequest http;
   http.method = pending.request.method;
@@ -224,9 +300,41 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
   }
   const std::string code = response.error ? response.error->code : "";
   const bool is_credential_error = code.empty() || code == "InvalidAccessKeyId" || is_token_error(code);
-  if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with)) return false;
+  if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with, !code.empty(), deadline_)) {
+    return false;
+  }
   ++endpoint_->stats.credential_refreshes;
   return pending.auth_corrected = true;
+}
+
+bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response) {
+  const std::optional<StoreFeature> feature =
+      response.is_not_implemented() ? optional_feature_of(pending.request) : std::nullopt;
+  // If the conditions are known to work, the store objects to something else.
+  if (!feature || (pending.request.method == "PUT" && endpoint_->features.put_conditions_verified)) return false;
+  endpoint_->features.set_missing(*feature);
+  remove_optional_feature(pending.request);
+  pending.query = canonical_query(pending.request.query);
+  return true;
+}
+
+// AWS denies access to a missing key unless the caller may list the whole bucket. And a HEAD needs the permission to
+// read the content, although a listing has the same attributes.
+void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Response& response) {
+  if (response.error && response.error->code != "AccessDenied") return;
+  const Result<S3Response> listed =
+      run({.query = {
+               {"list-type", "2"}, {"encoding-type", "url"}, {"prefix", key}, {"delimiter", "/"}, {"max-keys", "2"}}});
+  if (listed && !response.error) response.error = listed->error;  // the response to a HEAD gives no reason
+  if (!listed || !listed->ok()) return;
+  Result<ListingPage> page = parse_listing(listed->http.body);
+  if (!page || (page->objects.empty() && page->prefixes.empty() && !page->next.empty())) return;
+  // The key sorts before all other keys that start with it.
+  if (page->objects.empty() || page->objects.front().key != key) {
+    response = {.status = 404};
+  } else if (is_head) {
+    response = {.status = 200, .listed = std::move(page->objects.front())};
+  }
 }
 
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
@@ -269,6 +377,11 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   S3Response response;
   response.status = http.status;
   response.http = std::move(http);
+  if (!endpoint_->has_responded.load()) endpoint_->has_responded = true;
+  if (std::atomic<Namespace>& known = endpoint_->features.key_namespace; known == Namespace::unknown) {
+    Namespace unknown = Namespace::unknown;
+    known.compare_exchange_strong(unknown, namespace_of_server(response.http.header("server")));
+  }
   if (response.status >= 300 || pending.request.is_slow) response.error = parse_error(response.http.body);
   if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
   if (is_transient(response.status, response.error)) {
@@ -283,10 +396,11 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxBackoffMs));
   }
   if (response.status == 401 || response.status == 403) ++stats.denied;
-  if (correct_auth(pending, response)) {
+  if (fall_back(pending, response) || correct_auth(pending, response)) {
     pending.due_ns = 0;
     return;
   }
+  apply_ignored_range(pending.request, response);
   response.has_unknown_attempt = pending.has_unknown_attempt;
   pending.result = std::move(response);
 }
@@ -321,7 +435,10 @@ Result<S3Response> RequestGroup::wait(size_t id) {
     // An attempt may have been applied. Any other error code would tell the caller that nothing changed.
     if (!result && result.error().code != ErrorCode::timeout) result.error().code = ErrorCode::network;
   }
+  const S3Request request = std::move(pending.request);
   pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
+  const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
+  if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
   return result;
 }
 

@@ -4,6 +4,10 @@
 // connection, a stall) are retried with exponential backoff and jitter, until the attempts are used up or the deadline
 // expires. Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
 // in bucket.h. There is no background thread: responses are received, and retries sent, only during wait().
+//
+// RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
+// an optional part that the store does not implement, applies a range that the store ignored, and resolves a denied
+// GET or HEAD with a listing.
 // Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
 #pragma once
 
@@ -19,6 +23,7 @@
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/backends/s3/s3_stats.h"
 #include "ragfs/backends/s3/s3_xml.h"
+#include "ragfs/backends/s3/store_features.h"
 #include "ragfs/clients/s3/credentials.h"
 #include "ragfs/clients/s3/http_session.h"
 #include "ragfs/fs/tracked_call.h"
@@ -27,14 +32,17 @@ namespace ragfs::s3 {
 
 // Address, credentials, connections and statistics of one bucket.
 struct Endpoint {
-  Endpoint(const S3Config& config, std::unique_ptr<CredentialSource> source);
+  Endpoint(const S3Config& config, std::unique_ptr<CredentialSource> source, HttpLimits limits = {});
 
   const S3Config config;
+  const std::string key_base;   // KeyCodec::base() of the mount
   std::string scheme_and_host;  // "https://bucket.s3.eu-west-1.amazonaws.com"
   std::string host;             // the Host header that is signed
   std::string path_base;        // "/bucket" with path style, "" without
   const std::unique_ptr<CredentialSource> credentials;
   std::atomic<int64_t> clock_offset_s{0};  // the store's clock minus the local clock
+  std::atomic<bool> has_responded{false};
+  StoreFeatures features;
   HttpSessionPool sessions;
   S3Stats stats;
 };
@@ -48,6 +56,11 @@ struct S3Request {
   // Set for copies and CompleteMultipartUpload. They may send nothing for a long time, and may report an error with
   // status 200.
   bool is_slow = false;
+  // If-Match and If-None-Match are removed if the store does not implement them.
+  bool conditions_are_optional = false;
+  // The byte range of a GET, which `headers` must also request. range_bytes == 0 means up to the end.
+  uint64_t range_offset = 0;
+  uint64_t range_bytes = 0;
 };
 
 struct S3Response {
@@ -56,10 +69,17 @@ struct S3Response {
   std::optional<S3Error> error;  // parsed from the body, if that is an error document
   // The outcome of an earlier attempt is unknown: it may have been applied, or may still be.
   bool has_unknown_attempt = false;
+  // Set if a HEAD was denied and a listing showed the object. The status is then 200, and `http` is meaningless.
+  std::optional<ListedObject> listed;
   bool ok() const { return status >= 200 && status < 300; }
+  // The store, or a proxy in front of it, does not implement the request or one of its headers.
+  bool is_not_implemented() const;
+  // SeaweedFS responds to the GET of a directory's name with an empty body and an empty ETag.
+  bool is_stored_directory() const { return status == 200 && http.body.empty() && http.header("etag") == "\"\""; }
 };
 
 // Converts a failed response to an Error. `operation` describes the request, for example "GET notes/a.md".
+// sys_errno is EACCES if the credentials are valid but a policy denies the request.
 Error error_of(const S3Response& response, std::string_view operation, const S3Config& config);
 
 class RequestGroup {
@@ -79,6 +99,7 @@ class RequestGroup {
   // - io: the store was unreachable or overloaded; the request was not applied.
   // - timeout, network: the outcome is unknown; the request may still be applied.
   // - would_block: the deadline expired before the request was sent.
+  // - permission_denied: the credentials have expired and cannot be renewed.
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
   Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
@@ -92,6 +113,11 @@ class RequestGroup {
   // After an authentication error, corrects the clock offset or reloads the credentials. Returns true if the request
   // should be retried immediately. This happens at most once per request.
   bool correct_auth(PendingRequest& pending, const S3Response& response);
+  // If the store does not implement an optional part of the request, records that and removes the part. Returns true
+  // if the request should be sent again.
+  bool fall_back(PendingRequest& pending, const S3Response& response);
+  // Replaces the response to a denied GET or HEAD if a listing of `key` gives the answer.
+  void resolve_denial(const std::string& key, bool is_head, S3Response& response);
   void retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms);
   int64_t next_due_ns() const;
 

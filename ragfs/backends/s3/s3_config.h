@@ -1,6 +1,6 @@
 // S3Config: the settings of one s3fs mount: bucket, endpoint, key encoding and limits.
 //
-// Secrets are held as plain values. Credentials from the environment and from profiles are in clients/s3/credentials.h.
+// Secrets are held as plain values. The standard AWS sources are in clients/s3/aws_profile.h.
 // Thread-safety: a plain value, not synchronized.
 #pragma once
 
@@ -28,9 +28,9 @@ struct S3Config {
   bool disable_tls = false;    // applies only if the endpoint has no scheme
   bool use_path_style = true;  // endpoint/bucket/key; false: bucket.endpoint/key
   std::string prefix;          // keys start with "prefix/"; empty for the whole bucket
-  std::string ca_file;         // CA certificates in PEM format; empty for the system's
+  std::string ca_file;         // CA certificates in PEM format; empty: from the environment, else the system's
 
-  // Set both keys or neither. Without them, credentials come from the environment or the profile files.
+  // Set both keys or neither. Without them, credentials come from the standard AWS sources.
   std::string access_key_id;
   std::string secret_access_key;
   std::string session_token;

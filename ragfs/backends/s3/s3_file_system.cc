@@ -2,8 +2,11 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdlib>
 
+#include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/listing_builder.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
@@ -29,31 +32,28 @@ FileInfo directory_info(PathView path) {
 Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& settings) {
   if (auto valid = settings.validate(); !valid) return std::unexpected(std::move(valid.error()));
   S3Config config = settings;
-  Result<AwsProfile> profile = read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); });
   const bool keys_given = !config.access_key_id.empty();
-  if (!profile && !keys_given) return std::unexpected(std::move(profile.error()));
-  if (!profile) profile = AwsProfile();
+  const Result<AwsProfile> profile =
+      read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); }, keys_given);
+  if (!profile) return std::unexpected(profile.error());
   if (config.region.empty()) config.region = profile->region.empty() ? "us-east-1" : profile->region;
   if (config.endpoint.empty()) config.endpoint = profile->endpoint;
-  std::unique_ptr<CredentialSource> credentials;
-  if (keys_given) {
-    credentials = std::make_unique<CredentialSource>(
-        Credentials{config.access_key_id, config.secret_access_key, config.session_token});
-  } else if (profile->credentials.access_key_id.empty() || profile->credentials.secret_access_key.empty()) {
-    return fail(
-        ErrorCode::config,
-        fmt::format(
-            "s3fs: no credentials for bucket {}: set access_key_id and secret_access_key, or AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY, or add them to {}",
-            config.bucket, profile->source));
-  } else {
-    credentials = std::make_unique<CredentialSource>(config.profile, std::move(profile->credentials));
+  if (config.ca_file.empty()) config.ca_file = profile->ca_file;
+  const HttpLimits limits{config.connect_timeout_ms, config.ca_file, profile->ca_dir, profile->http_proxy};
+  Result<std::unique_ptr<CredentialSource>> credentials =
+      keys_given ? std::make_unique<CredentialSource>(
+                       Credentials{config.access_key_id, config.secret_access_key, config.session_token})
+                 : CredentialSource::open(config.profile, *profile, config.region, limits);
+  if (!credentials) {
+    return fail(ErrorCode::config,
+                fmt::format("s3fs: no credentials for bucket {}: {}", config.bucket, credentials.error().message));
   }
-  return std::unique_ptr<S3FileSystem>(new S3FileSystem(config, std::move(credentials)));
+  return std::unique_ptr<S3FileSystem>(new S3FileSystem(config, *std::move(credentials), limits));
 }
 
-S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials)
-    : bucket_(std::make_unique<Endpoint>(config, std::move(credentials))), codec_(config.prefix, config.encoded_chars) {
+S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials, HttpLimits limits)
+    : bucket_(std::make_unique<Endpoint>(config, std::move(credentials), std::move(limits))),
+      codec_(config.prefix, config.encoded_chars) {
   traits_.type = "s3fs";
   traits_.identity = identity_of(config, codec_.base());
   traits_.implicit_directories = true;
@@ -64,20 +64,41 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
 }
 
 std::vector<std::string> S3FileSystem::warnings() const {
+  std::vector<std::string> warnings;
   const int64_t ahead_s = bucket_.endpoint().clock_offset_s.load();
-  if (std::abs(ahead_s) < kClockSkewWarningSeconds) return {};
-  return {fmt::format("this machine's clock is {} s {} the store's; requests are signed with the store's time",
-                      std::abs(ahead_s), ahead_s > 0 ? "behind" : "ahead of")};
+  if (std::abs(ahead_s) >= kClockSkewWarningSeconds) {
+    warnings.push_back(
+        fmt::format("this machine's clock is {} s {} the store's; requests are signed with the store's time",
+                    std::abs(ahead_s), ahead_s > 0 ? "behind" : "ahead of"));
+  }
+  if (bucket_.endpoint().features.lacks_put_conditions()) {
+    warnings.emplace_back(
+        "the store does not enforce conditional writes, so exclusive creates, appends and partial writes are atomic "
+        "only within this process; a concurrent write by another process can be lost");
+  }
+  return warnings;
 }
 
-// Listing two keys is enough: the marker sorts first, so any other key is a child.
+Result<bool> S3FileSystem::supports_conditional_writes(const Context& ctx) const {
+  return supports_put_conditions(bucket_, ctx);
+}
+
+// Two objects are enough: the marker comes first, so any other key is a child.
+void S3FileSystem::PathState::add(const std::string& directory_key, const std::vector<ListedObject>& first_objects) {
+  for (const ListedObject& listed : first_objects) {
+    (listed.key == directory_key ? marker : has_children) = true;
+    if (std::string_view(listed.key).substr(listed.key.rfind('/') + 1).starts_with(kReservedPrefix))
+      has_reserved = true;
+  }
+}
+
 Result<S3FileSystem::PathState> S3FileSystem::probe_directory(const Context& ctx, PathView path) const {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
-  const auto page = bucket_.parse_list(bucket_.send(ctx, Bucket::list_request(*key, false, "", 2)));
-  if (!page) return std::unexpected(page.error());
+  const Bucket::FirstObjects below = std::move(bucket_.first_objects(ctx, {*key}, 2).front());
+  if (!below) return std::unexpected(below.error());
   PathState state;
-  for (const ListedObject& object : page->objects) (object.key == *key ? state.marker : state.has_children) = true;
+  state.add(*key, *below);
   return state;
 }
 
@@ -89,24 +110,35 @@ Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView
   }
   const Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
-  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
-  const size_t head = group->start(Bucket::head_request(*key));
-  const size_t list = group->start(Bucket::list_request(*key + "/", false, "", 2));
-  Result<std::optional<ObjectMeta>> object = bucket_.parse_head(group->wait(head));
-  const Result<ListingPage> page = bucket_.parse_list(group->wait(list));
-  if (!object) return std::unexpected(std::move(object.error()));
-  if (!page) return std::unexpected(page.error());
+  const std::string directory = *key + "/";
+  Result<S3Response> responses[2];
+  bucket_.send_all(
+      ctx, 2,
+      [&](size_t i) { return i == 0 ? Bucket::head_request(*key) : bucket_.first_objects_request(directory, 2); },
+      [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+  const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses[0]));
+  const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory, 2, std::move(responses[1]));
+  // A file needs no permission to list, and a directory needs none for the key without the slash.
+  const bool is_file = object && *object;
+  const bool is_directory = below && !below->empty();
+  if (!object && !(is_directory && is_denied(object))) return std::unexpected(object.error());
+  if (!below && !(is_file && is_denied(below))) return std::unexpected(below.error());
   PathState state;
-  state.object = *std::move(object);
-  for (const ListedObject& child : page->objects) (child.key == *key + "/" ? state.marker : state.has_children) = true;
+  if (object) state.object = *object;
+  if (below) state.add(directory, *below);
   return state;
+}
+
+Result<S3FileSystem::PathState> S3FileSystem::probe_target(const Context& ctx, PathView path) const {
+  Result<PathState> state = probe(ctx, path);
+  return is_denied(state) && !path.is_root() ? PathState() : state;
 }
 
 Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path, bool object_exists) const {
   // Each path lock probes many absent lock files, and those are never directories.
   if (is_internal_name(path.name())) return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
   const Result<PathState> state = probe_directory(ctx, path);
+  if (object_exists && is_denied(state)) return {};
   if (!state) return std::unexpected(state.error());
   if (state->marker || state->has_children) return fail_at(ErrorCode::is_a_directory, path);
   return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
@@ -117,6 +149,10 @@ Result<FileInfo> S3FileSystem::stat(const Context& ctx, PathView path) {
   Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(std::move(key.error()));
   const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, *std::move(key));
+  if (is_denied(meta)) {  // a policy for "dir/*" does not cover the key "dir"
+    const Result<PathState> state = probe_directory(ctx, path);
+    if (state && !state->is_absent()) return directory_info(path);
+  }
   if (!meta) return std::unexpected(meta.error());
   if (*meta && (*meta)->size > 0) return file_info(path, **meta);
   const Result<void> is_file = check_not_directory(ctx, path, meta->has_value());
@@ -141,11 +177,12 @@ std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::s
   const Result<std::vector<std::string>> keys = file_keys(paths);
   if (!keys) return FileSystem::stat_many(ctx, paths);  // one at a time, so that only the invalid paths fail
   std::vector<Result<FileInfo>> infos(paths.size());
-  std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
+  std::vector<size_t> ambiguous;  // missing, empty or denied objects, which may be directories
   const auto on_head = [&](size_t i, Result<S3Response> response) {
     const Result<std::optional<ObjectMeta>> meta = bucket_.parse_head(std::move(response));
     if (!meta) {
       infos[i] = std::unexpected(meta.error());
+      if (is_denied(meta)) ambiguous.push_back(i);
       return;
     }
     infos[i] = *meta ? Result<FileInfo>(file_info(paths[i], **meta)) : fail_at(ErrorCode::not_found, paths[i]);
@@ -153,16 +190,17 @@ std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::s
   };
   bucket_.send_all(ctx, paths.size(), [&](size_t i) { return Bucket::head_request((*keys)[i]); }, on_head);
 
-  const auto list_children = [&](size_t n) { return Bucket::list_request((*keys)[ambiguous[n]] + "/", false, "", 1); };
-  bucket_.send_all(ctx, ambiguous.size(), list_children, [&](size_t n, Result<S3Response> response) {
-    const size_t i = ambiguous[n];
-    const Result<ListingPage> page = bucket_.parse_list(std::move(response));
-    if (!page) {
-      infos[i] = std::unexpected(page.error());
-    } else if (!page->objects.empty()) {
-      infos[i] = directory_info(paths[i]);
+  std::vector<std::string> directories;
+  for (const size_t i : ambiguous) directories.push_back((*keys)[i] + "/");
+  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, directories, 1);
+  for (size_t n = 0; n < ambiguous.size(); ++n) {
+    Result<FileInfo>& info = infos[ambiguous[n]];
+    if (below[n] && !below[n]->empty()) {
+      info = directory_info(paths[ambiguous[n]]);
+    } else if (!below[n] && !(info && is_denied(below[n]))) {
+      info = std::unexpected(below[n].error());
     }
-  });
+  }
   return infos;
 }
 
@@ -199,6 +237,7 @@ Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, u
   if (!content) return std::unexpected(std::move(content.error()));
   if (!*content || ((*content)->data.empty() && offset == 0)) {
     if (Result<void> is_file = check_not_directory(ctx, path, content->has_value()); !is_file) {
+      if (is_denied(is_file)) return fail_at(ErrorCode::not_found, path);  // whatever it is, it is not a file
       return std::unexpected(std::move(is_file.error()));
     }
   }
@@ -247,22 +286,25 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   ListingBuilder entries(codec_);
-  bool marker = path.is_root();
+  bool exists = path.is_root();
+  std::vector<std::string> prefixes;
   const Result<void> listed = bucket_.list(ctx, *key, true, [&](ListingPage&& page) {
     for (const ListedObject& object : page.objects) {
-      if (object.key == *key) {
-        marker = true;
-      } else {
-        entries.add_file(std::string_view(object.key).substr(key->size()), object);
-      }
+      exists = true;
+      if (object.key != *key) entries.add_file(std::string_view(object.key).substr(key->size()), object);
     }
-    for (const std::string& prefix : page.prefixes) {
-      entries.add_directory(std::string_view(prefix).substr(key->size(), prefix.size() - key->size() - 1));
-    }
+    std::ranges::move(page.prefixes, std::back_inserter(prefixes));
     return true;
   });
   if (!listed) return std::unexpected(listed.error());
-  if (!entries.empty() || marker) return std::move(entries).build();
+  if (bucket_.is_known_hierarchical()) {
+    const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefixes);
+    if (!dropped) return std::unexpected(dropped.error());
+  }
+  for (const std::string& prefix : prefixes) {
+    entries.add_directory(std::string_view(prefix).substr(key->size(), prefix.size() - key->size() - 1));
+  }
+  if (exists || !prefixes.empty()) return std::move(entries).build();
   const Result<std::optional<ObjectMeta>> file = bucket_.head(ctx, key->substr(0, key->size() - 1));
   if (!file) return std::unexpected(file.error());
   return fail_at(*file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);

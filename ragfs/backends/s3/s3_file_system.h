@@ -4,12 +4,12 @@
 // are neither required nor created, so a write is one PUT (and one HEAD, see S3Config::confirm_writes).
 //
 // Whole-file writes, copies and replaces are atomic for readers. A rename copies all objects, verifies the copies and
-// then deletes the source, so a failure loses no data. Appends and partial writes rewrite the whole object, which makes
-// s3fs a poor fit for files with frequent appends. If a name is both a non-empty object and a directory, listings show
-// the directory, but reading the path returns the object.
+// then deletes the source, so a failure loses no data, and a repeated rename finishes the work. Appends and partial
+// writes rewrite the whole object, which makes s3fs a poor fit for files with frequent appends. If a name is both a
+// non-empty object and a directory, listings show the directory, but reading the path returns the object.
 //
 // Thread-safety: all methods may be called from any thread. Mutations of the same path are serialized within this
-// instance. Read-modify-write operations detect other writers with conditional requests.
+// instance. Read-modify-write operations detect other writers with conditional requests, if the store has them.
 // Mutations pass a TrackedCall to their helpers: the Context, plus a flag that a request with an unknown outcome sets.
 #pragma once
 
@@ -18,7 +18,6 @@
 #include <optional>
 #include <span>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
 #include "ragfs/backends/s3/bucket.h"
@@ -40,6 +39,11 @@ class S3FileSystem final : public FileSystem {
   const FileSystemTraits& traits() const override { return traits_; }
   // Non-fatal problems to show to the operator, one sentence each.
   std::vector<std::string> warnings() const;
+  // Whether the store enforces conditional writes, which lock files need. The first call writes a temporary object.
+  // Errors: those of a write.
+  Result<bool> supports_conditional_writes(const Context& ctx) const;
+  // Whether rename(from, to) would finish an interrupted move of a directory.
+  Result<bool> is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
   const S3Stats& stats() const { return bucket_.endpoint().stats; }
   // For data that is addressed by key instead of by path, such as snapshots.
   const Bucket& bucket() const { return bucket_; }
@@ -88,32 +92,28 @@ class S3FileSystem final : public FileSystem {
     std::optional<ObjectMeta> object;
     bool marker = false;        // the object "path/" exists
     bool has_children = false;  // other keys start with "path/"
+    bool has_reserved = false;  // one of those is an object of s3fs itself
+    void add(const std::string& directory_key, const std::vector<ListedObject>& first_objects);
     // Some programs mark a directory with an empty object of the same name.
     bool is_dir() const { return (marker || has_children) && (!object || object->size == 0); }
     bool is_file() const { return object && !is_dir(); }
     bool is_absent() const { return !object && !marker && !has_children; }
   };
 
-  S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials);
+  S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials, HttpLimits limits);
 
   // Fails if any path is the root or has no valid key.
   Result<std::vector<std::string>> file_keys(std::span<const PathView> paths) const;
   Result<PathState> probe(const Context& ctx, PathView path) const;
+  // Like probe(), for a path that will be overwritten. That needs no permission to read or list it.
+  Result<PathState> probe_target(const Context& ctx, PathView path) const;
   // Like probe(), but checks only the directory's marker and children.
   Result<PathState> probe_directory(const Context& ctx, PathView path) const;
   // Reads a byte range; `size == 0` reads to the end. Errors: not_found, is_a_directory.
   Result<Bucket::Content> fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const;
-  // For a missing or empty object: succeeds only if the path is an empty file. Errors: not_found, is_a_directory.
+  // For a missing or empty object: succeeds only if the path is an empty file. Errors: not_found, is_a_directory;
+  // permission_denied if the object is missing and the path may not be listed.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
-  // Lists all objects whose keys start with `prefix`.
-  Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
-  // Deletes files before markers, because stores backed by a file system only delete the marker of an empty directory.
-  // With `only_unchanged`, a file whose ETag has changed is kept and reported as an error.
-  Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
-  using Etags = std::unordered_map<std::string, std::string>;  // by key
-  // Deletes the objects below `prefix` that are in `known` and still have that ETag. Objects that other writers created
-  // or modified are kept. Errors: io, naming a modified object of `known`.
-  Result<void> remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const;
 
   std::optional<Path> path_below(PathView root, std::string_view relative_key) const;
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
@@ -123,6 +123,8 @@ class S3FileSystem final : public FileSystem {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
+  // Fails with already_exists if a create_new would overwrite the file because the store may ignore its condition.
+  Result<void> check_absent(const Context& ctx, PathView path, const std::string& key) const;
   // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
   Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                      const ObjectMeta& old) const;
@@ -131,13 +133,9 @@ class S3FileSystem final : public FileSystem {
   Result<WriteResult> copy_object(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
   // The caller has checked that the target is not a directory.
   Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
-  // Creates the copies and markers and verifies their number with a listing. `created` receives every object that may
-  // now exist at the target, even on failure.
-  Result<void> copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
-                        const std::vector<Bucket::Put>& markers, const std::string& to_key, Etags& created) const;
-  // The caller has checked that the target is missing or an empty directory.
+  // `resume`: finish an interrupted move. Otherwise the caller has checked that the target is missing or empty.
   Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
-                              const PathState& target) const;
+                              const PathState& target, bool resume) const;
 
   const Bucket bucket_;
   const KeyCodec codec_;

@@ -4,15 +4,12 @@
 
 #include <algorithm>
 #include <map>
-#include <ranges>
 
+#include "ragfs/backends/s3/directory_move.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 
 namespace ragfs::s3 {
 namespace {
-
-// A marker is the object "dir/" that represents a directory. It is empty or holds one newline.
-bool is_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
 Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
   if (!meta) return std::unexpected(meta.error());
@@ -44,7 +41,7 @@ Result<WriteResult> S3FileSystem::copy_locked(TrackedCall& call, PathView from, 
   if (!source) return std::unexpected(source.error());
   if (!source->is_file()) return fail_at(source->is_dir() ? ErrorCode::is_a_directory : ErrorCode::not_found, from);
   if (from == to) return WriteResult{source->object->size, source->object->file_meta()};
-  const Result<PathState> target = probe(call.ctx, to);
+  const Result<PathState> target = probe_target(call.ctx, to);
   if (!target) return std::unexpected(target.error());
   if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
   return copy_object(call, from, to, *source->object);
@@ -75,7 +72,7 @@ KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vec
                         std::string Bucket::Copy::* key) {
   constexpr size_t kMinKeysToList = 4;  // fewer keys are cheaper to check individually
   KeyRange listed;
-  if (copies.size() < kMinKeysToList) return listed;
+  if (copies.size() < kMinKeysToList || bucket.is_known_hierarchical()) return listed;
   const auto [first, last] = std::ranges::minmax_element(copies, {}, key);
   const std::string& lowest = (*first).*key;
   const std::string common(lowest.begin(), std::ranges::mismatch(lowest, (*last).*key).in1);
@@ -107,19 +104,17 @@ std::vector<CopyCheck> check_copies(const Bucket& bucket, const Context& ctx, co
     checks[i].target_has_no_children = targets.is_complete && !targets.has_below(copies[i].to);
     if (!targets.is_complete) unlisted_targets.push_back(i);
   }
-  const size_t heads = unlisted_sources.size();
-  const auto make_request = [&](size_t n) {
-    return n < heads ? Bucket::head_request(copies[unlisted_sources[n]].from)
-                     : Bucket::list_request(copies[unlisted_targets[n - heads]].to + "/", false, "", 1);
-  };
-  bucket.send_all(ctx, heads + unlisted_targets.size(), make_request, [&](size_t n, Result<S3Response> response) {
-    if (n < heads) {
-      checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
-    } else {
-      const Result<ListingPage> page = bucket.parse_list(std::move(response));
-      checks[unlisted_targets[n - heads]].target_has_no_children = page && page->objects.empty();
-    }
-  });
+  bucket.send_all(
+      ctx, unlisted_sources.size(), [&](size_t n) { return Bucket::head_request(copies[unlisted_sources[n]].from); },
+      [&](size_t n, Result<S3Response> response) {
+        checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
+      });
+  std::vector<std::string> directories;
+  for (const size_t i : unlisted_targets) directories.push_back(copies[i].to + "/");
+  const std::vector<Bucket::FirstObjects> below = bucket.first_objects(ctx, directories, 1);
+  for (size_t n = 0; n < below.size(); ++n) {
+    checks[unlisted_targets[n]].target_has_no_children = below[n] && below[n]->empty();
+  }
   return checks;
 }
 
@@ -174,7 +169,7 @@ FlaggedResult<void> S3FileSystem::replace(const Context& ctx, PathView from, Pat
     if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
     if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
     if (from == to) return {};
-    const Result<PathState> target = probe(call.ctx, to);
+    const Result<PathState> target = probe_target(call.ctx, to);
     if (!target) return std::unexpected(target.error());
     if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
     return move_file(call, from, to, *source->object);
@@ -187,21 +182,31 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
     if (!held) return std::unexpected(held.error());
     const Result<PathState> source = probe(call.ctx, from);
     if (!source) return std::unexpected(source.error());
-    if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
+    if (source->is_absent()) {
+      // An interrupted move may have done everything except its last step.
+      const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
+      if (!unfinished) return std::unexpected(unfinished.error());
+      if (!*unfinished) return fail_at(ErrorCode::not_found, from);
+      return move_directory(call, from, to, *source, {}, /*resume=*/true);
+    }
     if (from == to) return {};
     if (source->is_dir() && to.is_within(from)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
     }
     if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-    const Result<PathState> target = probe(call.ctx, to);
+    const Result<PathState> target = source->is_file() ? probe_target(call.ctx, to) : probe(call.ctx, to);
     if (!target) return std::unexpected(target.error());
     if (source->is_file()) {
       if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
       return move_file(call, from, to, *source->object);
     }
     if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
-    if (target->has_children) return fail_at(ErrorCode::directory_not_empty, to);
-    return move_directory(call, from, to, *source, *target);
+    if (target->has_children) {
+      const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
+      if (!unfinished) return std::unexpected(unfinished.error());
+      if (!*unfinished) return fail_at(ErrorCode::directory_not_empty, to);
+    }
+    return move_directory(call, from, to, *source, *target, /*resume=*/target->has_children);
   });
 }
 
@@ -216,110 +221,26 @@ Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView 
               fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
 }
 
-namespace {
-
-// A request that got no response may have been applied, or may still be.
-bool may_have_applied(const Error& error) {
-  return error.code == ErrorCode::timeout || error.code == ErrorCode::network;
-}
-
-}  // namespace
-
-Result<void> S3FileSystem::copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
-                                    const std::vector<Bucket::Put>& markers, const std::string& to_key,
-                                    Etags& created) const {
-  Result<void> status;
-  const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, copies, Bucket::OnFailure::stop);
-  for (size_t i = 0; i < copies.size(); ++i) {
-    if (copied[i]) {
-      created.emplace(copies[i].to, copied[i]->etag);
-      continue;
-    }
-    if (may_have_applied(copied[i].error())) created.emplace(copies[i].to, copies[i].etag);  // usually the same ETag
-    if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
-  }
-  if (!status) return status;
-  const std::vector<Bucket::PutResult> marker_results = bucket_.put_many(call, markers);
-  for (size_t i = 0; i < markers.size(); ++i) {
-    if (marker_results[i]) {
-      created.emplace(markers[i].key, "");
-      continue;
-    }
-    if (may_have_applied(marker_results[i].error())) created.emplace(markers[i].key, "");
-    if (status) status = std::unexpected(marker_results[i].error());
-  }
-  if (!status) return status;
-  const Result<std::vector<ListedObject>> listed = objects_below(call.ctx, to_key);
-  if (!listed) return std::unexpected(listed.error());
-  const size_t expected = copies.size() + markers.size();
-  if (listed->size() >= expected) return {};
-  return fail(ErrorCode::io,
-              fmt::format("{}: only {} of {} objects exist after the copy", to_key, listed->size(), expected));
-}
-
-Result<void> S3FileSystem::remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const {
-  const Result<std::vector<ListedObject>> listed = objects_below(call.ctx, prefix);
-  if (!listed) return std::unexpected(listed.error());
-  std::vector<ListedObject> unchanged;
-  std::string_view last_kept;  // the most recently visited key that is kept
-  Result<void> status;
-  for (const ListedObject& object : std::views::reverse(*listed)) {
-    const auto it = known.find(object.key);
-    const bool is_known = it != known.end();
-    // Keep a marker if any key below it is kept. Reverse order visits those keys first.
-    const bool may_delete =
-        is_marker(object) ? !last_kept.starts_with(object.key) : is_known && it->second == object.etag;
-    if (is_known && may_delete) {
-      unchanged.push_back(object);
-      continue;
-    }
-    last_kept = object.key;
-    if (is_known && !is_marker(object)) status = fail(ErrorCode::io, object.key + " was modified concurrently");
-  }
-  // Conditional deletes, where supported, protect objects that change after the listing.
-  if (Result<void> removed = remove_objects(call, unchanged, /*only_unchanged=*/true); !removed) return removed;
-  return status;
+Result<bool> S3FileSystem::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
+  const Result<std::string> from_key = codec_.directory_key(from);
+  const Result<std::string> to_key = codec_.directory_key(to);
+  if (!from_key || !to_key || to.is_within(from) || from.is_within(to)) return false;
+  TrackedCall call{ctx};
+  const Result<bool> unfinished = DirectoryMove(bucket_, call, *from_key, *to_key).is_unfinished();
+  return is_denied(unfinished) ? Result<bool>(false) : unfinished;  // such a caller cannot have started the move
 }
 
 Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
-                                          const PathState& target) const {
-  const Result<std::string> from_key = codec_.directory_key(from);
-  if (!from_key) return std::unexpected(from_key.error());
-  const Result<std::string> to_key = codec_.directory_key(to);
-  if (!to_key) return std::unexpected(to_key.error());
-  const Result<std::vector<ListedObject>> objects = objects_below(call.ctx, *from_key);
-  if (!objects) return std::unexpected(objects.error());
-  std::vector<Bucket::Copy> copies;
-  std::vector<Bucket::Put> markers;
-  Etags moved;
-  for (const ListedObject& object : *objects) {
-    std::string key = *to_key + object.key.substr(from_key->size());
-    if (key.size() > kMaxKeyBytes) {
-      return fail(ErrorCode::invalid_path, fmt::format("{}: a key below it would exceed S3's length limit", to.text()));
-    }
-    moved.emplace(object.key, object.etag);
-    // Markers are recreated, because stores backed by a file system cannot copy a directory.
-    if (is_marker(object)) {
-      markers.push_back({std::move(key), object.size == 0 ? "" : "\n", {}});
-    } else {
-      copies.push_back({object.key, std::move(key), object.size, object.etag});
-    }
-  }
-  Etags created;
-  if (const Result<void> copied = copy_all(call, copies, markers, *to_key, created); !copied) {
-    // The source is intact. Remove the partial copy; if that fails, both remain.
-    if (target.marker) created.erase(*to_key);
-    (void)remove_known(call, *to_key, created);
-    return copied;
-  }
-  Result<void> removed = remove_known(call, *from_key, moved);
-  if (removed && source.object) {
-    // Without the directory, an empty object of the same name would appear as a file.
-    removed = remove_objects(call, {{.key = *codec_.file_key(from), .etag = source.object->etag}}, true);
-  }
+                                          const PathState& target, bool resume) const {
+  DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to));
+  if (Result<void> copied = resume ? move.copy_remaining() : move.copy(target.marker); !copied) return copied;
+  // Without the directory, an empty object of the same name would appear as a file.
+  std::vector<ListedObject> same_name;
+  if (source.object) same_name.push_back({.key = *codec_.file_key(from), .etag = source.object->etag});
+  const Result<void> removed = move.remove_source(same_name);
   if (removed) return {};
-  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}", to.text(),
-                                                from.text(), removed.error().message));
+  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}; repeat the move",
+                                                to.text(), from.text(), removed.error().message));
 }
 
 }  // namespace ragfs::s3

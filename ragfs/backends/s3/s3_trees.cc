@@ -23,8 +23,9 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
       bool complete = true;
       const Result<void> listed =
           bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return complete = tree->add(page.objects); });
-      if (!listed) return std::unexpected(listed.error());
-      if (complete) tree->finish();
+      // A policy may allow listings only with a delimiter. The directories are then listed one by one.
+      if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
+      if (listed && complete) tree->finish();
     }
     const std::vector<FileInfo>* entries = tree->find(*key);
     return entries != nullptr ? *entries : read_dir(ctx, dir);
@@ -44,8 +45,8 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
     complete = more || page.next.empty();
     return more;
   });
-  if (!listed) return std::unexpected(listed.error());
-  if (complete) tree.finish();
+  if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
+  if (listed && complete) tree.finish();
   std::vector<DirectoryListing> listings;
   tree.for_each([&](std::string_view relative_key, const std::vector<FileInfo>& entries) {
     if (std::optional<Path> dir = path_below(path, relative_key)) listings.push_back({*std::move(dir), entries});

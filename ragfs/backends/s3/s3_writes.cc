@@ -4,8 +4,10 @@
 #include <algorithm>
 #include <array>
 
+#include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -48,12 +50,23 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
 }  // namespace
 
 PutOptions S3FileSystem::put_options(PathView path) const {
-  PutOptions options;
+  // The lock of the path still orders the writers in this process. A lock file must exclude other processes too.
+  PutOptions options{.may_drop_condition = !is_lock_file_name(path.name())};
   if (!bucket_.config().detect_content_type) return options;
   for (const ContentType& entry : kContentTypes) {
     if (path.name().ends_with(entry.extension)) options.content_type = entry.type;
   }
   return options;
+}
+
+Result<void> S3FileSystem::check_absent(const Context& ctx, PathView path, const std::string& key) const {
+  const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
+  if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
+  if (!is_denied(existing)) return std::unexpected(existing.error());
+  // Without the permission to read, only the condition can protect the file.
+  const Result<bool> supported = supports_put_conditions(bucket_, ctx, key);
+  if (!supported) return std::unexpected(supported.error());
+  return *supported ? Result<void>() : std::unexpected(existing.error());
 }
 
 Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
@@ -100,6 +113,11 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
     }
     PutOptions options = put_options(path);
     options.only_new = only_new;
+    const bool is_enforced =
+        bucket_.endpoint().features.put_conditions_verified && data.size() <= bucket_.config().part_bytes;
+    if (only_new && options.may_drop_condition && !is_enforced) {
+      if (Result<void> absent = check_absent(call.ctx, path, *key); !absent) return std::unexpected(absent.error());
+    }
     const Bucket::PutResult written = bucket_.put(call, *key, data, std::move(options));
     if (!written) {
       const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
@@ -233,38 +251,26 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
     const Result<PathState> state = probe(call.ctx, path);
     if (!state) return std::unexpected(state.error());
     if (state->is_absent()) return fail_at(ErrorCode::not_found, path);
-    if (state->is_dir() && state->has_children) return fail_at(ErrorCode::directory_not_empty, path);
-    if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     std::vector<ListedObject> keys;
+    if (state->is_dir() && state->has_children) {
+      if (!state->has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
+      // Objects of s3fs itself are not entries of the directory.
+      const std::string directory = *codec_.directory_key(path);
+      const Result<std::vector<ListedObject>> below = bucket_.objects_below(call.ctx, directory);
+      if (!below) return std::unexpected(below.error());
+      for (const ListedObject& object : *below) {
+        if (object.key == directory) continue;
+        if (!object.key.starts_with(directory + std::string(kReservedPrefix))) {
+          return fail_at(ErrorCode::directory_not_empty, path);
+        }
+        keys.push_back(object);
+      }
+    }
+    if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     if (state->object) keys.push_back({*codec_.file_key(path)});
     if (state->marker && state->is_dir()) keys.push_back({*codec_.directory_key(path)});
-    return remove_objects(call, keys, /*only_unchanged=*/false);
+    return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);
   });
-}
-
-Result<std::vector<ListedObject>> S3FileSystem::objects_below(const Context& ctx, const std::string& prefix) const {
-  std::vector<ListedObject> objects;
-  const Result<void> listed = bucket_.list(ctx, prefix, false, [&](ListingPage&& page) {
-    std::ranges::move(page.objects, std::back_inserter(objects));
-    return true;
-  });
-  if (!listed) return std::unexpected(listed.error());
-  return objects;
-}
-
-Result<void> S3FileSystem::remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects,
-                                          bool only_unchanged) const {
-  std::vector<ListedObject> files;
-  std::vector<ListedObject> markers;
-  for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
-  if (files.size() == 1 && markers.empty()) {
-    const Result<bool> removed = bucket_.remove(call, files.front().key, only_unchanged ? files.front().etag : "");
-    if (!removed) return std::unexpected(removed.error());
-    return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
-  }
-  if (Result<void> removed = bucket_.remove_many(call, files, only_unchanged); !removed) return removed;
-  std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
-  return bucket_.remove_many(call, markers, /*only_unchanged=*/false);
 }
 
 FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) {
@@ -273,16 +279,19 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
     if (!held) return std::unexpected(held.error());
     const Result<std::string> key = codec_.directory_key(path);
     if (!key) return std::unexpected(key.error());
-    Result<std::vector<ListedObject>> objects = objects_below(call.ctx, *key);
-    if (!objects) return std::unexpected(std::move(objects.error()));
+    Result<std::vector<ListedObject>> objects = bucket_.objects_below(call.ctx, *key);
+    if (!objects && (path.is_root() || !is_denied(objects))) return std::unexpected(std::move(objects.error()));
     if (!path.is_root()) {
       const std::string file_key = *codec_.file_key(path);
       const Result<std::optional<ObjectMeta>> file = bucket_.head(call.ctx, file_key);
-      if (!file) return std::unexpected(file.error());
-      if (*file) objects->push_back({file_key});
+      // As in probe(), a file needs no listing, and a directory needs no HEAD.
+      if (!objects && !(file && *file)) return std::unexpected(std::move(objects.error()));
+      if (!objects) objects = std::vector<ListedObject>();
+      if (!file && (objects->empty() || !is_denied(file))) return std::unexpected(file.error());
+      if (file && *file) objects->push_back({file_key});
       if (objects->empty()) return fail_at(ErrorCode::not_found, path);
     }
-    return remove_objects(call, *objects, /*only_unchanged=*/false);
+    return bucket_.remove_objects(call, *objects, /*only_unchanged=*/false);
   });
 }
 

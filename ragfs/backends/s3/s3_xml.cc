@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <ctime>
 #include <pugixml.hpp>
@@ -99,10 +100,18 @@ Result<ListingPage> parse_listing(std::string_view body) {
     page.objects.push_back(std::move(object));
   }
   for (const pugi::xml_node& node : root.children("CommonPrefixes")) page.prefixes.push_back(name(node, "Prefix"));
-  if (text(root, "IsTruncated") == "true") {
-    page.next = text(root, "NextContinuationToken");
-    if (page.next.empty()) return malformed_response("a listing (truncated, but no continuation token)", body);
+  page.by_directory = !text(root, "Delimiter").empty();
+  if (text(root, "IsTruncated") != "true") return page;
+  page.next = text(root, "NextContinuationToken");
+  if (!page.next.empty()) return page;
+  // Version 1 continues after NextMarker, or else after the last entry.
+  page.next_is_marker = true;
+  page.next = name(root, "NextMarker");
+  if (page.next.empty()) {
+    page.next = std::max(page.objects.empty() ? std::string() : page.objects.back().key,
+                         page.prefixes.empty() ? std::string() : page.prefixes.back());
   }
+  if (page.next.empty()) return malformed_response("a listing (truncated, but no continuation token)", body);
   return page;
 }
 

@@ -30,11 +30,13 @@ struct ListedObject {
   std::string etag;      // without quotes
 };
 
-// One page of ListObjectsV2.
+// One page of ListObjectsV2 or ListObjects.
 struct ListingPage {
   std::vector<ListedObject> objects;
   std::vector<std::string> prefixes;  // CommonPrefixes; each ends with the delimiter
   std::string next;                   // continuation token; empty on the last page
+  bool next_is_marker = false;        // the store responded in version 1, so `next` is a key
+  bool by_directory = false;          // the response names a delimiter
 };
 // Errors: invalid_data.
 Result<ListingPage> parse_listing(std::string_view body);

@@ -1,0 +1,194 @@
+#include "ragfs/backends/s3/directory_move.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ranges>
+
+#include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/base/drop_value.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+namespace {
+
+// A directory marker is the object "dir/". It is empty or holds one newline.
+bool is_directory_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
+
+// Such objects are deleted with the source, but not copied. A copied lock file would block the repeated move.
+bool is_bookkeeping(const ListedObject& object) {
+  const std::string_view name = std::string_view(object.key).substr(object.key.rfind('/') + 1);
+  return is_lock_file_name(name) || name.starts_with(kReservedPrefix);
+}
+
+// A request that got no response may have been applied, or may still be.
+bool may_have_applied(const Error& error) {
+  return error.code == ErrorCode::timeout || error.code == ErrorCode::network;
+}
+
+}  // namespace
+
+DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to)
+    : bucket_(bucket), call_(call), from_(std::move(from)), to_(std::move(to)) {
+  marker_name_ = fmt::format("{}move-{}", kReservedPrefix, sha256_hex(from_ + '\0' + to_).substr(0, 16));
+  if (std::max(from_.size(), to_.size()) + marker_name_.size() > kMaxKeyBytes) marker_name_.clear();
+}
+
+Result<bool> DirectoryMove::is_unfinished() const {
+  if (marker_name_.empty()) return false;
+  const Result<std::optional<ObjectMeta>> in_target = bucket_.head(call_.ctx, to_ + marker_name_);
+  if (!in_target) return std::unexpected(in_target.error());
+  if (!*in_target) return false;
+  const Result<std::vector<ListedObject>> source = bucket_.objects_below(call_.ctx, from_);
+  if (!source) return std::unexpected(source.error());
+  if (std::ranges::count(*source, from_ + marker_name_, &ListedObject::key) > 0) return true;
+  // The source's marker is deleted after its files. If there are files again, this is a new directory.
+  return std::ranges::all_of(*source,
+                             [&](const ListedObject& object) { return object.key == from_ || is_bookkeeping(object); });
+}
+
+Result<void> DirectoryMove::put_move_marker(const std::string& directory) const {
+  if (marker_name_.empty()) return {};
+  // One byte, because some stores drop empty objects.
+  return drop_value(bucket_.put(call_, directory + marker_name_, "\n", {.confirm = false}));
+}
+
+Result<void> DirectoryMove::remove_move_marker(const std::string& directory) const {
+  return marker_name_.empty() ? Result<void>() : drop_value(bucket_.remove(call_, directory + marker_name_, ""));
+}
+
+Result<void> DirectoryMove::plan() {
+  const Result<std::vector<ListedObject>> objects = bucket_.objects_below(call_.ctx, from_);
+  if (!objects) return std::unexpected(objects.error());
+  for (const ListedObject& object : *objects) {
+    moved_.emplace(object.key, object.etag);
+    if (is_bookkeeping(object)) continue;
+    std::string key = to_ + object.key.substr(from_.size());
+    if (key.size() > kMaxKeyBytes) {
+      return fail(ErrorCode::invalid_path, fmt::format("{}: a key below it would exceed S3's length limit", to_));
+    }
+    // Directory markers are recreated, because stores backed by a file system cannot copy a directory.
+    if (is_directory_marker(object)) {
+      directory_markers_.push_back({std::move(key), object.size == 0 ? "" : "\n", {.confirm = false}});
+    } else {
+      copies_.push_back({object.key, std::move(key), object.size, object.etag});
+    }
+  }
+  return {};
+}
+
+Result<void> DirectoryMove::create_targets() {
+  Result<void> status;
+  const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call_, copies_, Bucket::OnFailure::stop);
+  for (size_t i = 0; i < copies_.size(); ++i) {
+    if (copied[i]) {
+      created_.emplace(copies_[i].to, copied[i]->etag);
+      continue;
+    }
+    if (may_have_applied(copied[i].error())) created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
+    if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
+  }
+  if (!status) return status;
+  const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, directory_markers_);
+  for (size_t i = 0; i < written.size(); ++i) {
+    if (written[i] || may_have_applied(written[i].error())) created_.emplace(directory_markers_[i].key, "");
+    if (status && !written[i]) status = std::unexpected(written[i].error());
+  }
+  if (!status) return status;
+  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
+  if (!listed) return std::unexpected(listed.error());
+  const auto found = std::ranges::count_if(*listed, [&](const auto& object) { return created_.contains(object.key); });
+  if (static_cast<size_t>(found) >= created_.size()) return {};
+  return fail(ErrorCode::io,
+              fmt::format("{}: only {} of {} objects exist after the copy", to_, found, created_.size()));
+}
+
+Result<void> DirectoryMove::copy(bool target_exists) {
+  if (Result<void> planned = plan(); !planned) return planned;
+  Result<void> status = put_move_marker(from_);
+  if (!status && !may_have_applied(status.error())) return status;
+  if (status) status = put_move_marker(to_);
+  if (status) status = create_targets();
+  if (status) return status;
+  // The source is intact. If the partial copy cannot be removed, the move markers remain for the next attempt.
+  if (target_exists) created_.erase(to_);
+  if (remove_known(to_, created_)) (void)remove_move_marker(from_);
+  return status;
+}
+
+// The ETag of a copy differs from its source's after a multipart upload and with some kinds of encryption.
+Result<bool> DirectoryMove::has_same_content(const Bucket::Copy& copy, const ListedObject& target) const {
+  constexpr uint64_t kBlockBytes = 16 << 20;
+  if (copy.size != target.size) return false;
+  if (!copy.etag.empty() && copy.etag == target.etag) return true;
+  for (uint64_t offset = 0; offset < copy.size; offset += kBlockBytes) {
+    const auto read = [&](const std::string& key) {
+      return bucket_.parse_get(bucket_.send(call_.ctx, Bucket::get_request(key, offset, kBlockBytes)));
+    };
+    const auto ours = read(copy.from);
+    if (!ours) return std::unexpected(ours.error());
+    const auto theirs = read(copy.to);
+    if (!theirs) return std::unexpected(theirs.error());
+    if (!*ours || !*theirs || (*ours)->data.view() != (*theirs)->data.view()) return false;
+  }
+  return true;
+}
+
+Result<void> DirectoryMove::copy_remaining() {
+  if (Result<void> planned = plan(); !planned) return planned;
+  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
+  if (!listed) return std::unexpected(listed.error());
+  std::unordered_map<std::string_view, const ListedObject*> existing;
+  for (const ListedObject& object : *listed) existing.emplace(object.key, &object);
+  for (const Bucket::Copy& copy : copies_) {
+    const auto target = existing.find(copy.to);
+    const Result<bool> same = target == existing.end() ? true : has_same_content(copy, *target->second);
+    if (!same) return std::unexpected(same.error());
+    if (*same) continue;
+    return fail(ErrorCode::directory_not_empty,
+                fmt::format("cannot finish the interrupted move, because {} differs from {}; remove the outdated one "
+                            "and repeat the move",
+                            copy.from, copy.to));
+  }
+  std::erase_if(copies_, [&](const Bucket::Copy& copy) { return existing.contains(copy.to); });
+  std::erase_if(directory_markers_, [&](const Bucket::Put& marker) { return existing.contains(marker.key); });
+  return create_targets();
+}
+
+Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags& known) const {
+  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, prefix);
+  if (!listed) return std::unexpected(listed.error());
+  std::vector<ListedObject> unchanged;
+  std::string_view last_kept;  // the most recently visited key that is kept
+  bool remove_directory = false;
+  Result<void> status;
+  for (const ListedObject& object : std::views::reverse(*listed)) {
+    if (!marker_name_.empty() && object.key == prefix + marker_name_) continue;
+    const auto it = known.find(object.key);
+    const bool is_known = it != known.end();
+    // Keep a directory marker if any key below it is kept. Reverse order visits those keys first.
+    const bool is_marker = is_directory_marker(object);
+    if (is_known && (is_marker ? !last_kept.starts_with(object.key) : it->second == object.etag)) {
+      remove_directory = object.key == prefix;
+      if (!remove_directory) unchanged.push_back(object);
+      continue;
+    }
+    last_kept = object.key;
+    if (is_known && !is_marker) status = fail(ErrorCode::io, object.key + " was modified concurrently");
+  }
+  // Conditional deletes, where supported, protect objects that change after the listing.
+  if (Result<void> removed = bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true); !removed)
+    return removed;
+  // A modified file in the target is not our copy, so it does not make a rollback incomplete.
+  if (status || prefix == to_) status = remove_move_marker(prefix);
+  if (status && remove_directory) status = drop_value(bucket_.remove(call_, prefix, ""));
+  return status;
+}
+
+Result<void> DirectoryMove::remove_source(const std::vector<ListedObject>& extra) {
+  Result<void> status = remove_known(from_, moved_);
+  if (status) status = bucket_.remove_objects(call_, extra, /*only_unchanged=*/true);
+  return status ? remove_move_marker(to_) : status;
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,60 @@
+// DirectoryMove: moves all objects from one key prefix to another, so that a repeated move finishes an interrupted one.
+//
+// The steps are: create a move marker in the source and one in the target; copy; verify the copies; delete the source;
+// delete the markers. A move marker is a hidden object whose name is a hash of both prefixes. It tells an
+// interrupted move from an unrelated target, even after a crash. Removing either directory removes its marker, and so
+// cancels the move. A repeated move never overwrites an object in the target.
+// Thread-safety: used by one thread, which holds the locks of both paths.
+#pragma once
+
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "ragfs/backends/s3/bucket.h"
+
+namespace ragfs::s3 {
+
+class DirectoryMove {
+ public:
+  // `from` and `to` are the keys of directories, so they end with '/'.
+  DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to);
+
+  // Whether an earlier move between the same directories was interrupted.
+  Result<bool> is_unfinished() const;
+
+  // Copies the source to a target that is missing or, with `target_exists`, an empty directory. After a failure, the
+  // copies are removed if possible.
+  Result<void> copy(bool target_exists);
+  // Copies what an interrupted move has left out. Errors: directory_not_empty if a file differs from its copy.
+  Result<void> copy_remaining();
+  // Deletes the objects that were copied, and `extra`. Objects that other writers created or modified are kept.
+  // Errors: io, naming a modified object.
+  Result<void> remove_source(const std::vector<ListedObject>& extra);
+
+ private:
+  using Etags = std::unordered_map<std::string, std::string>;  // by key
+
+  // Lists the source and fills moved_, copies_ and directory_markers_.
+  Result<void> plan();
+  // Creates copies_ and directory_markers_, and verifies them with a listing.
+  Result<void> create_targets();
+  Result<void> put_move_marker(const std::string& directory) const;
+  Result<void> remove_move_marker(const std::string& directory) const;
+  Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;
+  // Deletes the objects below `prefix` that are in `known` and still have that ETag, then the move marker, then the
+  // marker of the directory itself.
+  Result<void> remove_known(const std::string& prefix, const Etags& known) const;
+
+  const Bucket& bucket_;
+  TrackedCall& call_;
+  const std::string from_;
+  const std::string to_;
+  std::string marker_name_;  // empty if a marker's key would be too long; such a move cannot be resumed
+  Etags moved_;              // the objects of the source
+  Etags created_;            // the objects that may now exist in the target because of this call
+  std::vector<Bucket::Copy> copies_;
+  std::vector<Bucket::Put> directory_markers_;
+};
+
+}  // namespace ragfs::s3

@@ -1,0 +1,138 @@
+#include "ragfs/backends/s3/hierarchy.h"
+
+#include <algorithm>
+#include <map>
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr size_t kObjectsPerPage = 1000;
+
+// Returns all pages of a listing with a delimiter as one page.
+Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix) {
+  ListingPage all;
+  const Result<void> listed = bucket.list(ctx, prefix, /*by_directory=*/true, [&](ListingPage&& page) {
+    std::ranges::move(page.objects, std::back_inserter(all.objects));
+    std::ranges::move(page.prefixes, std::back_inserter(all.prefixes));
+    return true;
+  });
+  if (!listed) return std::unexpected(listed.error());
+  return all;
+}
+
+// The store refuses to delete a directory that is not empty, so a concurrent write is not lost.
+Result<void> remove_leftover_directory(const Bucket& bucket, TrackedCall& call, const std::string& prefix) {
+  const Result<ListingPage> listing = whole_directory(bucket, call.ctx, prefix);
+  if (!listing) return std::unexpected(listing.error());
+  if (!listing->objects.empty()) return fail(ErrorCode::is_a_directory, prefix);
+  for (const std::string& child : listing->prefixes) {
+    if (Result<void> removed = remove_leftover_directory(bucket, call, child); !removed) return removed;
+  }
+  const Result<bool> removed = bucket.remove(call, prefix, "");
+  return removed ? Result<void>() : std::unexpected(removed.error());
+}
+
+// The keys whose existence prevents a write of `key`: its ancestors as files and, for a file, itself as a directory.
+std::vector<std::string> conflicting_keys(const std::string& key, size_t base_bytes) {
+  std::vector<std::string> keys;
+  for (size_t slash = key.find('/', base_bytes); slash != std::string::npos; slash = key.find('/', slash + 1)) {
+    keys.push_back(key.substr(0, slash));
+  }
+  if (!key.ends_with('/')) keys.push_back(key + "/");
+  return keys;
+}
+
+}  // namespace
+
+bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page) {
+  std::atomic<Namespace>& known = bucket.endpoint().features.key_namespace;
+  if (known != Namespace::unknown) return known == Namespace::hierarchical;
+  const bool has_entries = !page.prefixes.empty() || !page.objects.empty();
+  const std::string& inner = !page.prefixes.empty() ? page.prefixes[0] : has_entries ? page.objects.back().key : prefix;
+  const size_t slash = inner.rfind('/');
+  if (slash == std::string::npos || slash == 0) return false;
+  const Result<S3Response> response = bucket.send(ctx, Bucket::get_request(inner.substr(0, slash), 0, 0));
+  if (!response) return false;
+  // A flat store has no object for a directory. SeaweedFS has one without an ETag, or a marker with this type.
+  const bool is_stored = response->is_stored_directory() ||
+                         (response->ok() && response->http.header("content-type") == "httpd/unix-directory");
+  if (is_stored || has_entries) known = is_stored ? Namespace::hierarchical : Namespace::flat;
+  return is_stored;
+}
+
+Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
+                                 const Bucket::PageSink& on_page) {
+  // What remains to be visited, in key order. A directory has no value until it is listed.
+  std::map<std::string, std::optional<ListedObject>> pending = {{prefix, std::nullopt}};
+  ListingPage page;
+  while (!pending.empty()) {
+    auto next = pending.extract(pending.begin());
+    if (next.mapped()) {
+      page.objects.push_back(*std::move(next.mapped()));
+      if (page.objects.size() < kObjectsPerPage || pending.empty()) continue;
+      page.next = next.key();
+      if (!on_page(std::exchange(page, {}))) return {};
+      continue;
+    }
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
+    Result<ListingPage> listing = whole_directory(bucket, ctx, next.key());
+    if (!listing) return std::unexpected(std::move(listing.error()));
+    for (const ListedObject& object : listing->objects) pending.emplace(object.key, object);
+    for (const std::string& child : listing->prefixes) {
+      if (child != next.key()) pending.emplace(child, std::nullopt);
+    }
+  }
+  on_page(std::move(page));
+  return {};
+}
+
+Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes) {
+  std::vector<std::string> kept;
+  const std::vector<Bucket::FirstObjects> found = bucket.first_objects(ctx, prefixes, 1);
+  for (size_t i = 0; i < prefixes.size(); ++i) {
+    // A directory that may not be listed is still an entry of its parent.
+    if (!found[i] && found[i].error().code != ErrorCode::permission_denied) return std::unexpected(found[i].error());
+    if (!found[i] || !found[i]->empty()) kept.push_back(prefixes[i]);
+  }
+  prefixes = std::move(kept);
+  return {};
+}
+
+std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys) {
+  std::vector<Result<void>> results(keys.size());
+  StoreFeatures& features = bucket.endpoint().features;
+  const std::string& base = bucket.endpoint().key_base;
+  // A store that has not responded yet will identify itself in its response to this write.
+  const bool has_responded = bucket.endpoint().has_responded;
+  if (has_responded && features.key_namespace == Namespace::unknown && !features.namespace_probed.exchange(true)) {
+    const auto page = bucket.parse_list(bucket.send(call.ctx, Bucket::list_request(base, /*by_directory=*/true)));
+    if (page) (void)is_hierarchical(bucket, call.ctx, base, *page);
+  }
+  if (features.key_namespace != Namespace::hierarchical) return results;
+
+  std::map<std::string, Result<std::optional<ObjectMeta>>> existing;
+  std::vector<std::string> distinct;
+  for (const std::string& key : keys) {
+    for (const std::string& other : conflicting_keys(key, base.size())) {
+      if (existing.try_emplace(other).second) distinct.push_back(other);
+    }
+  }
+  bucket.send_all(
+      call.ctx, distinct.size(), [&](size_t i) { return Bucket::head_request(distinct[i]); },
+      [&](size_t i, Result<S3Response> response) { existing[distinct[i]] = bucket.parse_head(std::move(response)); });
+  for (size_t i = 0; i < keys.size(); ++i) {
+    for (const std::string& other : conflicting_keys(keys[i], base.size())) {
+      const Result<std::optional<ObjectMeta>>& found = existing[other];
+      if (!found && found.error().code != ErrorCode::permission_denied) {
+        results[i] = std::unexpected(found.error());
+      } else if (found && *found) {
+        results[i] = other.ends_with('/') ? remove_leftover_directory(bucket, call, other)
+                                          : fail(ErrorCode::not_a_directory, keys[i]);
+      }
+      if (!results[i]) break;
+    }
+  }
+  return results;
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,33 @@
+// Makes a store with a hierarchical namespace (SeaweedFS) behave like a flat one.
+//
+// Such a store keeps a directory for minutes after its last key was deleted. Until then, the leftover directory
+// - appears as a common prefix in the listing of its parent, and later disappears without any request from us;
+// - can end a listing without a delimiter early, although the response claims to be complete;
+// - makes a PUT of the same name fail with status 500.
+// Besides, a PUT below a file turns that file into a directory.
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "ragfs/backends/s3/bucket.h"
+
+namespace ragfs::s3 {
+
+// Returns whether the store is hierarchical. `page` is a listing of `prefix`. While the answer is unknown, this sends
+// one GET for a directory's name.
+bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page);
+
+// Like Bucket::list() without a delimiter, but lists each directory separately.
+Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
+                                 const Bucket::PageSink& on_page);
+
+// Removes the common prefixes that have no key below them.
+Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes);
+
+// Checks that each key can be written, and deletes leftover directories of the same name. Does nothing at other stores.
+// Errors: not_a_directory, is_a_directory.
+std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys);
+
+}  // namespace ragfs::s3

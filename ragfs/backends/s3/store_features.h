@@ -1,0 +1,51 @@
+// StoreFeatures: what one mount has learned about the optional parts of the S3 API at its store.
+//
+// Every feature is assumed to exist until a response shows otherwise. docs/s3.md lists the fallbacks.
+// Thread-safety: may be used from any thread.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <utility>
+
+namespace ragfs::s3 {
+
+enum class StoreFeature : uint8_t {
+  create_condition,   // If-None-Match on PUT
+  replace_condition,  // If-Match on PUT
+  upload_condition,   // either of them on CompleteMultipartUpload
+  delete_condition,   // If-Match on DELETE
+  batch_delete,
+  copy,
+  multipart_upload,
+  list_v2,
+};
+inline constexpr size_t kStoreFeatureCount = 8;
+
+enum class Namespace : uint8_t {
+  unknown,
+  flat,          // only keys exist, as at AWS
+  hierarchical,  // directories are stored too and outlive their last key, as at SeaweedFS; see hierarchy.h
+};
+
+class StoreFeatures {
+ public:
+  bool lacks(StoreFeature feature) const { return missing_[std::to_underlying(feature)].load(); }
+  void set_missing(StoreFeature feature) { missing_[std::to_underlying(feature)] = true; }
+  bool lacks_put_conditions() const {
+    return lacks(StoreFeature::create_condition) || lacks(StoreFeature::replace_condition);
+  }
+
+  // Both PUT conditions have been seen to work. Until then, the store may be ignoring them.
+  std::atomic<bool> put_conditions_verified{false};
+  std::atomic<Namespace> key_namespace{Namespace::unknown};
+  // A write has tried to determine key_namespace. That fails while the mount has no directory.
+  std::atomic<bool> namespace_probed{false};
+
+ private:
+  std::array<std::atomic<bool>, kStoreFeatureCount> missing_{};
+};
+
+}  // namespace ragfs::s3
