@@ -19,11 +19,12 @@ levels:
 parts of --full:
   long                   the first two levels
   asan, tsan             the C++ tests of all levels under a sanitizer
-  extra                  tests labelled "full": the clang build, clang-tidy, fuzzers, the wheel, long searches
+  extra                  tests labelled "full": the clang build, clang-tidy, fuzzers, the wheel, OpenViking, long searches
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
   ./test '^store$'       tests with the label "store"
+  ./test upstream        OpenViking's own tests on both modules, and its real server on ours
   ./test --full asan     one part
   ./test tsan flights    matching tests of one part, at normal length
   ./test --list redis    names only

@@ -1,0 +1,109 @@
+"""Runs OpenViking's own tests on its module and on ours. No test may pass only on upstream's."""
+
+import hashlib
+import json
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from openviking_environment import Environment
+from openviking_server import s3_storage
+from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from suite_runner import HERE, run_suite
+from support import ROOT, build_lock
+
+pytestmark = pytest.mark.full
+
+
+@dataclass(frozen=True)
+class Suite:
+    """Glob patterns below upstream's tests/. The minimums detect a setup in which the tests fail on both modules."""
+
+    patterns: list[str]
+    min_passed: int
+    min_mounting: int  # passed tests that mounted a backend, and thus did not run on a mock
+
+
+SUITES = {
+    "storage": Suite(["storage", "pyagfs", "transaction", "agfs/test_async_client.py", "agfs/test_fs_binding.py",
+                      "misc/test_config_validation.py", "misc/test_pyagfs_loader.py"], 0, 0),
+    "snapshot": Suite(["agfs/test_git_binding.py", "agfs/test_viking_fs_git.py", "client/test_git_versioning_http.py",
+                       "server/test_api_snapshot.py", "server/test_compile_studio.py",
+                       "unit/test_create_agfs_client_git.py", "unit/test_fs_service_git_forwarders.py",
+                       "unit/test_git_config.py", "unit/test_snapshot_*.py"], 0, 0),
+    "s3": Suite(["agfs/test_*_s3.py"], 0, 0),
+    "privacy": Suite(["server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"], 0, 0),
+    "encryption": Suite(["unit/crypto", "unit/service/test_core_encryption_startup.py",
+                         "integration/test_encryption_integration.py"], 0, 0),
+    "session": Suite(["session/test_*.py", "session/memory/test_account_template_locking.py", "test_session_*.py",
+                      "server/test_api_session*.py", "service/test_session_service_delete.py"], 0, 0),
+    "file_api": Suite(["server/test_api_content*.py", "server/test_api_fs_*.py", "server/test_api_webdav.py",
+                       "server/test_content_*.py", "server/test_filesystem_router.py"], 0, 0),
+}
+# Besides the suite's patterns, these files determine the results on upstream's module.
+BASELINE_INPUTS = ("requirements.txt", "fake_models.py", "openviking_environment.py", "suite_plugin.py",
+                   "suite_runner.py")
+
+
+def baseline_file(name: str) -> Path:
+    """The file that caches the suite's results on upstream's module."""
+    inputs = [sys.version, SUITES[name].patterns, *((HERE / file).read_text() for file in BASELINE_INPUTS)]
+    digest = hashlib.sha256(json.dumps(inputs).encode()).hexdigest()
+    return ROOT / "build" / "openviking-baseline" / f"{name}-{digest[:16]}.json"
+
+
+def settings_for(name: str, prefix: str, request) -> dict:
+    if name != "s3":
+        return {}
+    storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET, prefix)
+    # Upstream's tests read the file themselves, so `path` has no default and `git` does not inherit from `storage`.
+    storage["agfs"]["path"] = "workspace"
+    return {"storage": storage, "git": {"enabled": True, "backend": "s3", "s3": storage["agfs"]["s3"]}}
+
+
+def passed(results: dict[str, dict]) -> set[str]:
+    return {test for test, result in results.items() if result["outcome"] == "passed"}
+
+
+def check_counts(name: str, module: str, results: dict[str, dict]) -> None:
+    """Prints the counts, and checks the suite's minimums."""
+    counts = Counter(result["outcome"] for result in results.values())
+    mounting = sum(results[test]["mounts"] > 0 for test in passed(results))
+    summary = (f"{name} on {module} module: {len(results)} tests, {counts['passed']} passed ({mounting} with mounts), "
+               f"{counts['failed']} failed, {counts['skipped']} skipped")
+    print(summary)
+    errors = [f"{test}\n{result['error']}" for test, result in results.items() if "error" in result]
+    enough = counts["passed"] >= SUITES[name].min_passed and mounting >= SUITES[name].min_mounting
+    assert enough, "\n\n".join([f"too few tests passed; {summary}", *errors[:10]])
+
+
+def baseline(name: str, folder: Path, request) -> dict[str, dict]:
+    """The results on upstream's module. They are cached only if enough tests passed."""
+    file = baseline_file(name)
+    with build_lock(f"openviking-baseline-{name}"):
+        if file.exists():
+            results = json.loads(file.read_text())
+        else:
+            environment = Environment(folder / "upstream-venv")
+            environment.expose_bundled_module()
+            results = run_suite(environment, SUITES[name].patterns, folder / "upstream",
+                                settings_for(name, "upstream", request))
+        check_counts(name, "upstream's", results)
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(json.dumps(results, indent=1))
+    return results
+
+
+@pytest.mark.parametrize("name", SUITES)
+def test_no_test_passes_only_on_upstream(name, tmp_path, request):
+    expected = passed(baseline(name, tmp_path, request))
+    environment = Environment(tmp_path / "our-venv")
+    environment.install()
+    results = run_suite(environment, SUITES[name].patterns, tmp_path / "ours", settings_for(name, "ours", request))
+    differences = [f"{test}\n{results.get(test, {}).get('error', 'did not run')}"
+                   for test in sorted(expected - passed(results))]
+    assert not differences, "\n\n".join([f"{len(differences)} tests pass only on upstream's module", *differences])
+    check_counts(name, "our", results)
