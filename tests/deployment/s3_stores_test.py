@@ -1,0 +1,307 @@
+"""s3fs at stores that lack optional features, behind proxies, with few permissions, and after interruptions."""
+
+import contextlib
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
+from git_checks import MAIN, scenario
+from s3_deployed import (DENIED, MEMORY_LOCKS, NOT_IMPLEMENTED, Request, cli, endpoint, module_calls, objects_below,
+                         put_objects, send, session, use_keys)
+from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
+from support import installed_tool, reserved_port, wait_until
+
+pytestmark = pytest.mark.integration
+
+TREE = {"a.md": "a", "d/b.md": "bb", "d/e/c.md": "ccc", "empty": ""}
+
+
+@pytest.fixture(autouse=True)
+def root_key(monkeypatch):
+    use_keys(monkeypatch)
+
+
+def below(directory: str, files: dict = TREE) -> dict:
+    return {f"{directory}/{name}": text for name, text in files.items()}
+
+
+def without(store: str, headers: tuple, ignore: bool):
+    """Returns a proxy's handler for a store that rejects or ignores the given request headers."""
+
+    def respond(request):
+        if any(name in request.headers for name in headers) and not ignore:
+            return NOT_IMPLEMENTED
+        request.headers = {name: value for name, value in request.headers.items() if name not in headers}
+        return send(store, request)
+
+    return respond
+
+
+def test_stores_without_conditional_writes(minio, tmp_path):
+    (tmp_path / "root/acme").mkdir(parents=True)
+    (tmp_path / "root/acme/f").write_text("x")
+    both = ("if-none-match", "if-match")
+    for prefix, headers, ignore in (("rejects", both, False), ("ignores", both, True), ("half", ("if-match",), True)):
+        with endpoint(without(minio, headers, ignore)) as url:
+            results, log = module_calls(url, prefix, [["write", "/local/f", "one"], ["mv", "/local/f", "/local/g"]],
+                                        MEMORY_LOCKS)
+            assert not errors(results) and "atomic only within this process" in log, (results, log)
+            options = cli(tmp_path, url, prefix)
+            assert "exists" in ragfs(*options, "write", "--create-new", "/local/g", "lost").stderr
+            succeeds(*options, "touch", "/local/g")
+            succeeds(*options, "write", "--append", "/local/g", " two")
+            assert "does not enforce conditional writes" in succeeds(*options, "doctor")
+            for message in (module_calls(url, prefix, [])[0][0]["message"],
+                            ragfs(*cli(tmp_path, url, prefix, "filesystem"), "write", "/local/g", "lost").stderr):
+                assert re.search("pathlock.provider filesystem .* memory .* cache", message), message
+            git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": url}}
+            commit = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
+            assert "git.backend to local" in scenario("call", git, tmp_path / "root", "git_commit", commit)
+        assert objects_below(minio, f"{prefix}/") == {"backend_meta.json": "", "g": "one two"}
+    assert "conditional" not in succeeds(*cli(tmp_path, minio, "full", "filesystem"), "doctor")
+
+
+def test_lock_files_are_refused_if_the_mount_could_not_test_the_store(minio, tmp_path):
+    ignoring = without(minio, ("if-none-match", "if-match"), ignore=True)
+    with endpoint(lambda request: DENIED if "/p/.ragfs" in request.path else ignoring(request)) as url:
+        (mounted, written), _ = module_calls(url, "p", [["write", "/local/d/f", "x"]])
+    assert not errors([mounted]) and "pathlock.provider to memory or cache" in written["message"]
+    assert objects_below(minio, "p/d/") == {}
+
+
+def test_stores_without_other_optional_features(minio, tmp_path):
+    def minimal(request, ignore):
+        if "delete" in request.query:
+            return (405, {}, b"") if ignore else NOT_IMPLEMENTED
+        if "uploads" in request.query or ("list-type" in request.query and not ignore):
+            return NOT_IMPLEMENTED
+        if "prefix" in request.query:  # version 1, in small pages
+            request.query = {**{name: value for name, value in request.query.items()
+                                if name not in ("list-type", "start-after", "continuation-token")}, "max-keys": "1"}
+        request.headers.pop("range", None)
+        return without(minio, ("x-amz-copy-source", "if-match"), ignore)(request)
+
+    large = "x" * (5 << 20) + "end"
+    for prefix, ignore in (("rejects", False), ("ignores", True)):
+        put_objects(minio, below(f"{prefix}/from"))
+        with endpoint(lambda request, ignore=ignore: minimal(request, ignore)) as url:
+            options = cli(tmp_path, url, prefix, part_bytes="5MiB")
+            assert sorted(succeeds(*options, "ls", "/local/from").replace("/", "").split()) == ["a.md", "d", "empty"]
+            succeeds(*options, "cp", "-r", "/local/from", "/local/copy")
+            succeeds(*options, "mv", "/local/copy", "/local/to")
+            succeeds(*options, "rm", "-r", "/local/from")
+            succeeds(*options, "write", "/local/large", stdin=large)
+            assert module_calls(url, prefix, [["read", "/local/large", 5 << 20, 2]], MEMORY_LOCKS)[0][1] == "en"
+        assert objects_below(minio, f"{prefix}/to/") == {"": "", **TREE}
+        assert objects_below(minio, f"{prefix}/from/") == objects_below(minio, f"{prefix}/copy/") == {}
+
+
+def test_proxies(minio, tmp_path):
+    with reserved_port() as port:
+        (tmp_path / "proxy.conf").write_text(f"Port {port}\nListen 127.0.0.1\nBasicAuth user password\n")
+        with subprocess.Popen(["tinyproxy", "-d", "-c", tmp_path / "proxy.conf"], stdout=subprocess.DEVNULL) as proxy:
+            try:
+                options, anonymous = cli(tmp_path, minio, "p", "filesystem"), {"http_proxy": f"127.0.0.1:{port}"}
+                assert wait_until(lambda: "to http_proxy" in ragfs(*options, "ls", "/local", env=anonymous).stderr)
+                for variable in ("http_proxy", "HTTP_PROXY"):
+                    assert ragfs(*options, "ls", "/local", env={variable: f"127.0.0.1:{port}"}).returncode != 0
+                    for command in (["write", "/local/d/a b+c", "x"], ["mv", "/local/d", "/local/e"],
+                                    ["cat", "/local/e/a b+c"], ["rm", "-r", "/local/e"]):
+                        succeeds(*options, *command, env={variable: f"http://user:password@127.0.0.1:{port}"})
+                tunnel = ragfs(*cli(tmp_path, minio.replace("http", "https"), "p", attempts=1), "--json", "write",
+                               "/local/f", "x", env={"https_proxy": f"127.0.0.1:{port}"})
+                assert "407" in tunnel.stdout + tunnel.stderr and "network" not in tunnel.stdout + tunnel.stderr
+            finally:
+                proxy.kill()
+
+    put_objects(minio, {"p/kept": "x"})
+    page = b"<html>error</html>"
+
+    def gateway(request):
+        if len(request.body) > 1000:
+            return 413, {}, page
+        return (404, {}, page) if request.method == "DELETE" else send(minio, request)
+
+    with endpoint(gateway) as url:
+        options = cli(tmp_path, url, "p")
+        assert "request size limit" in ragfs(*options, "write", "/local/large", "x" * 1001).stderr
+        assert ragfs(*options, "rm", "/local/kept").returncode != 0
+
+
+def allow(actions: str, resource: str, **condition) -> dict:
+    return {"Effect": "Allow", "Action": [f"s3:{action}" for action in actions.split()],
+            "Resource": [f"arn:aws:s3:::{resource}"], **({"Condition": condition} if condition else {})}
+
+
+def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch):
+    put_objects(minio, {**below("p/team"), "p/other/secret": "s"})
+    options = cli(tmp_path, minio, "p")
+    listing = allow("ListBucket", "tree", StringLike={"s3:prefix": ["p/team/*"]})
+
+    def check(statements: list, allowed: list, denied: list) -> None:
+        use_keys(monkeypatch, session(minio, *statements))
+        for command in allowed:
+            succeeds(*options, *command.replace("~", "/local/team").split())
+        for command in denied:
+            result = ragfs(*options, *command.replace("~", "/local/team").split())
+            assert result.returncode == PERMISSION_DENIED, (command, result.stderr)
+
+    check([allow("GetObject", "tree/p/*"), allow("ListBucket", "tree")], ["doctor", "grep -r a ~"],
+          ["write ~/a.md x", "mv ~/d ~/moved", "rm -r ~/d"])
+    for config in (None, MEMORY_LOCKS):
+        results, _ = module_calls(minio, "p", [["read", "/local/team/a.md"], ["write", "/local/f", "x"]], config)
+        assert results[1] == "a" and errors(results) == [results[2]], results
+    check([allow("GetObject", "tree/p/team/*")], ["cat ~/a.md", "cat ~/empty", "stat ~/empty"], ["ls ~"])
+    check([listing], ["ls ~", "tree ~", "stat ~/a.md"], ["cat ~/a.md", "ls /local/other"])
+    check([allow("PutObject", "tree/p/team/*")], ["write ~/new x"], ["cat ~/new"])
+    check([allow("GetObject PutObject DeleteObject", "tree/p/team/*")],
+          ["cp ~/new ~/copy", "mv ~/copy ~/moved", "write --append ~/moved y", "rm ~/moved"], ["mv ~/d ~/moved"])
+    check([allow("DeleteObject", "tree/p/team/*"), listing], ["rm ~/new"], [])
+    check([allow("GetObject PutObject DeleteObject", "tree/p/team/*"), listing],
+          ["cp -r ~/d ~/copy", "mv ~/copy ~/moved", "rm -r ~/moved"], ["cat /local/other/secret", "mv ~/d /local/out"])
+    assert objects_below(minio, "p/") == {**below("team"), "other/secret": "s"}
+    assert not errors(module_calls(minio, "p/team", [["write", "/local/d/f", "x"], ["mv", "/local/d", "/local/e"]])[0])
+
+    # Unlike MinIO, AWS denies access to a missing key if the permission to list has a condition.
+    def like_aws(request):
+        response = send(minio, request)
+        return DENIED if response[0] == 404 else response
+
+    with endpoint(like_aws) as url:
+        results, _ = module_calls(url, "q", [["write", "/local/d/f", "x"], ["stat", "/local/d"], ["read", "/local/no"]])
+    assert [error["error"] for error in errors(results)] == ["AGFSNotFoundError"], results
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+    assert "check the secret access key" in module_calls(minio, "p", [])[0][0]["message"]
+
+
+class FailingStore:
+    """A proxy's handler that denies the next request for which `matches` is true."""
+
+    def __init__(self, store: str):
+        self.store, self.matches = store, None
+
+    def __call__(self, request):
+        if self.matches and self.matches(request):
+            self.matches = None
+            return DENIED
+        return send(self.store, request)
+
+
+def is_batch_delete(request) -> bool:
+    return "delete" in request.query
+
+
+def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
+    store = FailingStore(minio)
+    with endpoint(store) as url:
+        options = cli(tmp_path, url, "cli")
+        put_objects(minio, below("cli/from"))
+        for command, again, matches, expected in (
+                ("mv from to", "", is_batch_delete, below("to")),
+                ("mv to/a.md to/z.md", "", lambda request: request.method == "DELETE", None),
+                ("mv to/z.md to/a.md", "", lambda request: request.method == "PUT", below("to")),
+                ("cp -r to copy", "-T", lambda request: "/to/d/b.md" in request.headers.get("x-amz-copy-source", ""),
+                 {**below("to"), **below("copy"), "copy/": ""}),
+                ("rm -r copy", "", lambda request: b"copy/</Key>" in request.body, below("to"))):
+            verb, *words = command.split()
+            arguments = [verb, *(word if word == "-r" else f"/local/{word}" for word in words)]
+            store.matches = matches
+            failed = ragfs(*options, *arguments)
+            assert failed.returncode != 0 and again in failed.stderr, command
+            succeeds(*options, *arguments, *again.split())
+            assert expected is None or objects_below(minio, "cli/") == expected, command
+
+        for prefix, config in (("files", None), ("memory", MEMORY_LOCKS)):
+            put_objects(minio, below(f"{prefix}/from"))
+            for call, expected in ((["mv", "/local/from", "/local/to"], below("to")), (["rm", "/local/to", True], {})):
+                store.matches = is_batch_delete
+                results, _ = module_calls(url, prefix, [call, call], config)
+                assert errors(results) == [results[1]], results
+                assert objects_below(minio, f"{prefix}/") == {"backend_meta.json": "", **expected}
+
+
+def test_only_the_same_move_is_resumed(minio, tmp_path):
+    store = FailingStore(minio)
+    with endpoint(store) as url, server(
+            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served:
+        def move(source: str, target: str) -> str:
+            status, _, body = served.request("POST", f"/api/v1/rename?path=/s3/{source}",
+                                             json.dumps({"newPath": f"/s3/{target}"}))
+            return "moved" if status == 200 else body.decode()
+
+        def remove(path: str) -> None:
+            assert served.request("DELETE", f"/api/v1/files?path=/s3/{path}&recursive=true")[0] == 200
+
+        def interrupt(name: str) -> None:
+            put_objects(minio, below(f"{name}/from"))
+            store.matches = is_batch_delete
+            assert "repeat the move" in move(f"{name}/from", f"{name}/to")
+
+        interrupt("a")
+        put_objects(minio, below("a/twin"))
+        assert "not empty" in move("a/twin", "a/to") and "not empty" in move("a/from", "a/twin")
+        put_objects(minio, {"a/to/a.md": "A", "a/to/theirs": "t", "a/from/added": "n"})
+        assert "a/from/a.md differs from a/to/a.md" in move("a/from", "a/to")
+        remove("a/from/a.md")
+        assert move("a/from", "a/to") == "moved"
+        assert objects_below(minio, "a/to/") == {**TREE, "a.md": "A", "theirs": "t", "added": "n"}
+        assert objects_below(minio, "a/from/") == {}
+        for name, replaced in (("b", "from"), ("c", "to")):
+            interrupt(name)
+            remove(f"{name}/{replaced}")
+            put_objects(minio, {f"{name}/{replaced}/unrelated": "u"})
+            assert "not empty" in move(f"{name}/from", f"{name}/to")
+
+
+@pytest.fixture
+def seaweedfs(tmp_path):
+    """The endpoint of a SeaweedFS server with the bucket "tree"."""
+    with contextlib.ExitStack() as stack:
+        ports = {name: stack.enter_context(reserved_port()) for service in ("master", "volume", "filer", "s3")
+                 for name in (f"{service}.port", f"{service}.port.grpc")}
+        process = stack.enter_context(subprocess.Popen(
+            [installed_tool("servers/bin/weed"), "server", f"-dir={tmp_path}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+             "-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-s3",
+             "-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items())],
+            env={"HOME": tmp_path, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET,
+                 "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}))
+        for name, port in ports.items():  # SeaweedFS ignores TMPDIR for its sockets
+            socket = Path(f"/tmp/seaweedfs-{name.replace('.port', '').replace('.', '-')}-{port}.sock")
+            stack.callback(socket.unlink, missing_ok=True)
+        stack.callback(process.kill)
+        url = f"http://127.0.0.1:{ports['s3.port']}"
+
+        def create_bucket() -> bool:
+            with contextlib.suppress(OSError):
+                return send(url, Request("PUT", "/tree", {}, {}))[0] == 200
+            return False
+
+        assert wait_until(create_bucket), "SeaweedFS did not start"
+        yield url
+
+
+def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_path):
+    with endpoint(lambda request: send(seaweedfs, request)) as disguised:
+        for prefix, url in (("direct", seaweedfs), ("proxied", disguised)):
+            put_objects(seaweedfs, {**{f"{prefix}/d/gone{i}/sub/f": "x" for i in range(6)}, f"{prefix}/d/kept": "k"})
+            options = cli(tmp_path, url, prefix)
+            succeeds(*options, "rm", "-r", *(f"/local/d/gone{i}" for i in range(5)))
+            mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: {prefix}}}}}\n"
+            with server(mounts=mount, cache="{provider: embedded}") as served:
+                def names(served=served) -> set:
+                    return {entry["name"] for entry in served.json("GET", "/api/v1/directories?path=/s3/d")[1]["files"]}
+
+                assert names() == {"gone5", "kept"}
+                assert served.request("DELETE", "/api/v1/files?path=/s3/d/gone5/sub/f")[0] == 200
+                assert names() == {"kept"}
+            assert "not found" in ragfs(*options, "cat", "/local/d/gone0").stderr
+            assert "not a directory" in ragfs(*options, "write", "/local/d/kept/below", "x").stderr
+            # The store omits "kept" from a short listing without a delimiter, because empty directories precede it.
+            assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
+            succeeds(*options, "write", "/local/d/gone0", "file")
+            succeeds(*options, "mv", "/local/d", "/local/e")
+            assert objects_below(seaweedfs, f"{prefix}/e/") == {"gone0": "file", "kept": "k"}
