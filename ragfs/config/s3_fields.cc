@@ -13,13 +13,13 @@ const Section& s3_fields() {
               .help("Region of the bucket; empty: from the environment or the profile, otherwise us-east-1."),
           field("endpoint", &S3Section::endpoint)
               .help("Endpoint of an S3-compatible store, as HOST[:PORT] with an optional http:// or https://; empty: "
-                    "AWS."),
+                    "from the environment or the profile, otherwise AWS."),
           field("prefix", &S3Section::prefix).help("Mount only the keys that begin with `prefix/`."),
           field("profile", &S3Section::profile)
               .help("Profile in the AWS credentials files; empty: credentials from the environment, then from "
                     "`$AWS_PROFILE`."),
           field("access_key_id", &S3Section::access_key_id)
-              .help("Access key ID; empty: from the environment or the profile."),
+              .help("Access key ID; empty: the standard AWS sources (docs/s3.md)."),
           field("secret_access_key_env", &S3Section::secret_access_key_env)
               .help("Name of the environment variable that holds the secret access key."),
           field("secret_access_key_file", &S3Section::secret_access_key_file)
@@ -28,7 +28,7 @@ const Section& s3_fields() {
           field("session_token_env", &S3Section::session_token_env)
               .help("Name of the environment variable that holds the session token, if access_key_id has one."),
           field("ca_file", &S3Section::ca_file)
-              .help("Trusted CA certificates in PEM format; empty: the system's.")
+              .help("Trusted CA certificates in PEM format; empty: `$AWS_CA_BUNDLE`, `$SSL_CERT_FILE` or the system's.")
               .is_host_path(),
           field("disable_ssl", &S3Section::disable_ssl).help("Use http if the endpoint has no scheme."),
           field("use_path_style", &S3Section::use_path_style).help("ENDPOINT/BUCKET/KEY; false: BUCKET.ENDPOINT/KEY."),
