@@ -1,4 +1,4 @@
-"""Tests that the wheel installs into a clean environment and that the module loads on the supported systems."""
+"""Tests that the wheel installs into a clean environment and into OpenViking's, and loads on the supported systems."""
 
 import os
 import re
@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from fake_models import FakeModels
+from openviking_environment import Environment, site_packages
+from openviking_server import Server
 from support import JOBS, ROOT, build_lock, run
 from workers import OURS
 
@@ -50,11 +53,41 @@ def install_and_use(folder: Path, wheel: Path) -> None:
     assert printed.startswith("b'# A\\n' ") and str(folder / "venv") in printed, f"it printed {printed!r}"
     stubs = list(folder.glob("venv/lib/python3*/site-packages/ragfs_python-stubs/__init__.pyi"))
     assert len(stubs) == 1, "type stubs"
+    assert run([folder / "venv" / "bin" / "ragfs", "--root", folder / "files", "cat", "/notes/a.md"]) == "# A\n"
 
 
 @pytest.mark.full
 def test_wheel_installs_into_a_clean_environment(wheel, tmp_path):
     install_and_use(tmp_path, wheel)
+
+
+@pytest.mark.full
+def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(wheel, tmp_path):
+    environment = Environment(tmp_path / "venv")
+    bundled, programs = environment.module, environment.python.parent
+    script = environment.server_program.read_text()
+    environment.server_program = programs / "openviking-server"  # as if OpenViking had been installed here
+    environment.server_program.write_text(f"#!{environment.python}\n{script}")
+    environment.server_program.chmod(0o755)
+    pip = [environment.python, "-I", "-m", "pip", "--disable-pip-version-check"]
+    note = "viking://resources/note.md"
+    with FakeModels() as models, Server(environment, tmp_path / "server", models.settings()) as server:
+        run([*pip, "install", "--no-index", wheel])
+        environment.module = next(site_packages(environment.folder).glob("ragfs_python*.so")).resolve()
+        doctor = [programs / "ragfs", "doctor", "--config", server.folder / "ov.conf"]
+        assert re.search(rf"will load RAGFS \S+ from {re.escape(str(environment.module))}\n", run(doctor))
+        server.start()
+        server.call("POST", "content/write", {"uri": note, "content": "kept", "mode": "create", "wait": True})
+        assert "mount /local: localfs" in run(doctor)
+        server.stop()
+        assert server.log().count("module=ragfs-python/") == 1
+
+        run([*pip, "uninstall", "--yes", "ragfs-python"])
+        assert not (programs / "ragfs").exists()
+        environment.module = bundled
+        server.start()
+        assert server.call("GET", "content/read", uri=note) == "kept"
+        assert "module=ragfs-python/" not in server.log()
 
 
 def libraries_of(module: Path) -> list[Path]:
