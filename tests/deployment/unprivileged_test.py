@@ -91,7 +91,8 @@ def test_a_move_does_not_take_unreadable_for_absent(tmp_path):
     moves = [["mv", "/local/a/closed/f.md", "/local/f"], ["mv", "/local/z/last.md", "/local/a/closed/f.md"],
              ["mv", "/local/a", "/local/b"]]
     results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": data}], *moves], **NOBODY)
-    assert [error["error"] for error in errors(results)] == ["AGFSPermissionDeniedError"] * len(moves), results
+    assert [error["error"] for error in errors(results)] == ["AGFSPluginError"] * len(moves), results  # as in upstream
+    assert all("permission denied" in error["message"] for error in errors(results)), results
     assert read_files(data) == before
     succeeds("--root", data, "mv", "/a", "/b", **NOBODY)
     assert read_files(data) == {name.replace("a/", "b/"): content for name, content in before.items()}
