@@ -19,7 +19,7 @@ levels:
 parts of --full:
   long                   the first two levels
   asan, tsan             the C++ tests of all levels under a sanitizer
-  extra                  tests labelled "full": the clang build, clang-tidy, fuzzers, the wheel, OpenViking, long searches
+  extra                  tests labelled "full": clang, clang-tidy, fuzzers, the wheel, OpenViking, long searches
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label

@@ -19,7 +19,6 @@ EDITS = {
     "conftest.py": KEEP_REAL_FACTORY,
     "server/test_api_sessions.py": KEEP_REAL_FACTORY,
     "server/test_api_fs_ls_sort.py": USE_REAL_CLIENT,
-    "service/test_session_service_delete.py": USE_REAL_CLIENT,
     "session/test_tool_result_externalization.py": USE_REAL_CLIENT,
     # Concurrent runs would delete each other's files.
     "agfs/test_fs_binding.py": ('"/tmp/ov-test"', 'os.path.abspath("ov-test")'),

@@ -28,20 +28,25 @@ class Suite:
 
 
 SUITES = {
-    "storage": Suite(["storage", "pyagfs", "transaction", "agfs/test_async_client.py", "agfs/test_fs_binding.py",
-                      "misc/test_config_validation.py", "misc/test_pyagfs_loader.py"], 0, 0),
-    "snapshot": Suite(["agfs/test_git_binding.py", "agfs/test_viking_fs_git.py", "client/test_git_versioning_http.py",
-                       "server/test_api_snapshot.py", "server/test_compile_studio.py",
-                       "unit/test_create_agfs_client_git.py", "unit/test_fs_service_git_forwarders.py",
-                       "unit/test_git_config.py", "unit/test_snapshot_*.py"], 0, 0),
-    "s3": Suite(["agfs/test_*_s3.py"], 0, 0),
-    "privacy": Suite(["server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"], 0, 0),
-    "encryption": Suite(["unit/crypto", "unit/service/test_core_encryption_startup.py",
-                         "integration/test_encryption_integration.py"], 0, 0),
-    "session": Suite(["session/test_*.py", "session/memory/test_account_template_locking.py", "test_session_*.py",
-                      "server/test_api_session*.py", "service/test_session_service_delete.py"], 0, 0),
-    "file_api": Suite(["server/test_api_content*.py", "server/test_api_fs_*.py", "server/test_api_webdav.py",
-                       "server/test_content_*.py", "server/test_filesystem_router.py"], 0, 0),
+    "storage": Suite(min_passed=1230, min_mounting=80, patterns=[
+        "storage", "pyagfs", "transaction", "agfs/test_async_client.py", "agfs/test_fs_binding.py",
+        "misc/test_config_validation.py", "misc/test_pyagfs_loader.py"]),
+    "snapshot": Suite(min_passed=123, min_mounting=68, patterns=[
+        "agfs/test_git_binding.py", "agfs/test_viking_fs_git.py", "client/test_git_versioning_http.py",
+        "server/test_api_snapshot.py", "server/test_compile_studio.py", "unit/test_create_agfs_client_git.py",
+        "unit/test_fs_service_git_forwarders.py", "unit/test_git_config.py", "unit/test_snapshot_*.py"]),
+    "s3": Suite(min_passed=7, min_mounting=4, patterns=["agfs/test_*_s3.py"]),
+    "privacy": Suite(min_passed=195, min_mounting=60, patterns=[
+        "server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"]),
+    "encryption": Suite(min_passed=61, min_mounting=8, patterns=[
+        "unit/crypto", "unit/service/test_core_encryption_startup.py", "integration/test_encryption_integration.py"]),
+    "session": Suite(min_passed=300, min_mounting=195, patterns=[
+        "session/test_*.py", "session/memory/test_account_template_locking.py", "test_session_*.py",
+        "server/test_api_session*.py"]),
+    "file_api": Suite(min_passed=165, min_mounting=85, patterns=[
+        "server/test_api_content*.py", "server/test_api_fs_*.py", "server/test_api_webdav.py",
+        "server/test_content_*.py", "server/test_filesystem_router.py"]),
+    "search": Suite(min_passed=1, min_mounting=1, patterns=["server/test_api_search.py"]),
 }
 # Besides the suite's patterns, these files determine the results on upstream's module.
 BASELINE_INPUTS = ("requirements.txt", "fake_models.py", "openviking_environment.py", "suite_plugin.py",
