@@ -104,6 +104,13 @@ def test_races_and_failures_of_requests(minio, tmp_path):
         with proxy(minio, deny) as endpoint:
             error = commit(endpoint, "denied")
             assert error.startswith("RuntimeError") and "check the credentials" in error, denied
+
+    def ignore_conditions(_, forward):
+        response = forward()
+        return 200 if response[0] == 412 else response
+
+    with proxy(minio, ignore_conditions) as endpoint:
+        assert "set git.backend to local" in commit(endpoint, "unprotected")
     assert history() == ["unanswered", "moves", "creates"]
 
 
