@@ -46,7 +46,7 @@ SUITES = {
     "file_api": Suite(min_passed=165, min_mounting=85, patterns=[
         "server/test_api_content*.py", "server/test_api_fs_*.py", "server/test_api_webdav.py",
         "server/test_content_*.py", "server/test_filesystem_router.py"]),
-    "search": Suite(min_passed=1, min_mounting=1, patterns=["server/test_api_search.py"]),
+    "search": Suite(min_passed=80, min_mounting=80, patterns=["server/test_api_search.py"]),
 }
 # Besides the suite's patterns, these files determine the results on upstream's module.
 BASELINE_INPUTS = ("requirements.txt", "fake_models.py", "openviking_environment.py", "suite_plugin.py",
