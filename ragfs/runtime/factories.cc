@@ -369,6 +369,12 @@ std::vector<std::string> warnings_of(const FileSystem& backend) {
 }
 
 Result<void> check_lock_files(const FileSystem& backend) {
+  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend);
+      local != nullptr && !local->supports_file_locks()) {
+    return fail(ErrorCode::config, fmt::format("pathlock.provider filesystem needs file locks (F_OFD_SETLK), which {} "
+                                               "lacks; set pathlock.provider to memory (one process) or cache (Redis)",
+                                               local->root_dir()));
+  }
   if constexpr (feature::kS3.built) {
     constexpr int64_t kTimeoutMs = 5'000;
     const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend);
@@ -385,6 +391,8 @@ Result<void> check_lock_files(const FileSystem& backend) {
 }
 
 Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to) {
+  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend))
+    return local->is_unfinished_move(ctx, from, to);
   if constexpr (feature::kS3.built) {
     if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend))
       return store->is_unfinished_move(ctx, from, to);

@@ -87,6 +87,8 @@ def test_missing_file_locks_are_reported(tmp_path):
                          cache={"provider": "embedded"})
     assert succeeds("-c", config, "shell", stdin="write /f new\ncat /g\n", **options) == "new"
     assert "cannot lock" in succeeds("-c", config, "doctor", **options)
+    results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}]], **options)
+    assert "set pathlock.provider to memory" in results[0]["message"]
 
 
 @both_errors

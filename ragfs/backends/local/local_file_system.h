@@ -42,6 +42,10 @@ class LocalFileSystem final : public FileSystem {
   const FileSystemTraits& traits() const override { return traits_; }
   // The canonical host path that the root directory had when it was opened.
   const std::string& root_dir() const { return paths_.root_dir(); }
+  // Returns whether an interrupted rename(from, to) has created `to`, so that repeating it finishes the move.
+  bool is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
+  // Returns false if the file locks that compare-and-swap needs are known to be unavailable.
+  bool supports_file_locks() const;
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;

@@ -248,6 +248,12 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
   });
 }
 
+bool LocalFileSystem::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
+  TrackedCall call{ctx};
+  const auto target = paths_.open_parent(call, to);
+  return target && StepwiseMove::was_interrupted(files_, from, *target);
+}
+
 Result<NamedEntry> LocalFileSystem::find_entry(TrackedCall& call, PathView path, struct stat& status) const {
   auto entry = open_parent_of_existing(paths_, call, path);
   if (!entry) return entry;
@@ -295,10 +301,10 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
   if (result == -ENOTEMPTY || result == -EEXIST || result == -EXDEV) {
-    StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, ctx, from, to);
-    const bool resumes = S_ISDIR(source.st_mode) && stepwise.was_interrupted(new_entry);
+    const bool resumes = S_ISDIR(source.st_mode) && StepwiseMove::was_interrupted(files_, from, new_entry);
     if (!resumes && remove_stale_temps(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
     if (resumes || result == -EXDEV) {
+      StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, ctx, from, to);
       if (auto moved = stepwise.run(old_entry, source, new_entry); !moved) return moved;
       result = 0;
     }

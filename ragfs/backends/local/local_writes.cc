@@ -270,6 +270,17 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
   });
 }
 
+bool LocalFileSystem::supports_file_locks() const {
+  const auto lacks_locks = [&](int fd) {
+    struct flock lock = {};
+    lock.l_type = F_RDLCK;
+    return fd >= 0 && locks_are_unsupported(files_.get_lock(fd, &lock));
+  };
+  // Testing the directory changes nothing, but some file systems can lock only files.
+  if (!lacks_locks(open_subdirectory(files_, paths_.root_fd(), ".").get())) return true;
+  return !lacks_locks(TempFile(files_, temp_names_, paths_.root_fd(), kNewFileMode).fd());
+}
+
 Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_compare(TrackedCall& call, PathView path,
                                                                                      std::string_view expected) const {
   auto target = paths_.find_target(call, path);

@@ -17,6 +17,8 @@ constexpr size_t kMaxMoveLevels = 128;  // each level holds two descriptors
 
 NamedEntry entry_in(int dir_fd, std::string name) { return {.dir_fd = dir_fd, .name = std::move(name)}; }
 
+std::string move_marker_name(PathView from) { return TempNames::fixed(hash64(from.text())); }
+
 int copy_times(PosixFiles& files, const struct stat& status, int fd) {
   const struct timespec times[2] = {status.st_atim, status.st_mtim};
   return retry_interrupted([&] { return files.futimens(fd, times); });
@@ -32,12 +34,12 @@ StepwiseMove::StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer* syn
       ctx_(ctx),
       from_(from),
       to_(to),
-      marker_name_(TempNames::fixed(hash64(from.text()))) {}
+      marker_name_(move_marker_name(from)) {}
 
-bool StepwiseMove::was_interrupted(const NamedEntry& target) const {
-  const OwnedFd dir = open_subdirectory(files_, target.dir_fd, target.name.c_str());
+bool StepwiseMove::was_interrupted(PosixFiles& files, PathView from, const NamedEntry& target) {
+  const OwnedFd dir = open_subdirectory(files, target.dir_fd, target.name.c_str());
   struct stat marker = {};
-  return dir && stat_entry(files_, entry_in(dir.get(), marker_name_), marker) == 0;
+  return dir && stat_entry(files, entry_in(dir.get(), move_marker_name(from)), marker) == 0;
 }
 
 Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& status, const NamedEntry& target) {
@@ -70,7 +72,7 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
 
 Result<void> StepwiseMove::check_target(const NamedEntry& target) const {
   const OwnedFd dir = open_subdirectory(files_, target.dir_fd, target.name.c_str());
-  if (dir.get() == -ENOENT || was_interrupted(target)) return {};
+  if (dir.get() == -ENOENT || was_interrupted(files_, from_, target)) return {};
   std::vector<std::string> names;
   if (const int result = dir ? list_names(dir.get(), names) : dir.get(); result < 0) return fail_errno(result, to_);
   return names.empty() ? Result<void>() : fail_at(ErrorCode::directory_not_empty, to_);

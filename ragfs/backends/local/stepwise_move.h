@@ -26,8 +26,8 @@ class StepwiseMove {
   StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer* syncer, const Context& ctx, PathView from,
                PathView to);
 
-  // Returns whether `target` is what an interrupted move of the same source left behind.
-  bool was_interrupted(const NamedEntry& target) const;
+  // Returns whether `target` is what an interrupted move of `from` left behind.
+  static bool was_interrupted(PosixFiles& files, PathView from, const NamedEntry& target);
   // Errors: those of FileSystem::rename(), permission_denied and invalid_operation, all before anything has changed;
   // io, full or timeout if the move has begun and must be repeated.
   Result<void> run(const NamedEntry& source, const struct stat& status, const NamedEntry& target);
