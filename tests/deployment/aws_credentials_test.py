@@ -214,7 +214,7 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
     assert not late
 
 
-def test_revoked_credentials_are_replaced_at_once(tmp_path):
+def test_revoked_credentials_are_replaced_before_they_expire(tmp_path):
     names = iter(["revoked", "valid"])
 
     def store(request):

@@ -319,6 +319,22 @@ TEST_F(S3Faults, FailedRenameLosesNothing) {
   EXPECT_EQ(names("/to"), all);
 }
 
+// A second client resumes a move that is still running. The first one then fails, and must not remove its copies.
+TEST_F(S3Faults, FailedRenameKeepsCopiesThatAnotherClientReliesOn) {
+  config.max_parallel = 1;
+  open();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  for (const char* path : {"/from/a", "/from/b"}) put(path, path);
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (request.method != "PUT" || !request.target.ends_with("/to/b")) return ProxyAction();
+    EXPECT_EQ(kind(second_client->rename(Context(), P("/from"), P("/to"))), "ok");
+    return ProxyAction::status(403, error_body("AccessDenied"));
+  });
+  EXPECT_EQ(kind(fs->rename(ctx, P("/from"), P("/to"))), "permission_denied");
+  EXPECT_EQ(get("/to/a") + get("/to/b"), "/from/a/from/b");
+  EXPECT_EQ(names("/"), std::set<std::string>{"to"});
+}
+
 // Some programs mark a directory with an empty object of the same name. MinIO cannot list both, so the proxy simulates
 // that object.
 TEST_F(S3Faults, DirectoryRenameDeletesTheEmptyObjectOfTheSameName) {

@@ -12,6 +12,10 @@
 namespace ragfs::s3 {
 namespace {
 
+// The contents of move markers. They are not empty, because some stores drop empty objects.
+constexpr std::string_view kStartedMarker = "started\n";
+constexpr std::string_view kResumedMarker = "started, resumed\n";
+
 // A directory marker is the object "dir/". It is empty or holds one newline.
 bool is_directory_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
@@ -47,10 +51,9 @@ Result<bool> DirectoryMove::is_unfinished() const {
                              [&](const ListedObject& object) { return object.key == from_ || is_bookkeeping(object); });
 }
 
-Result<void> DirectoryMove::put_move_marker(const std::string& directory) const {
+Result<void> DirectoryMove::put_move_marker(const std::string& directory, std::string_view content) const {
   if (marker_name_.empty()) return {};
-  // One byte, because some stores drop empty objects.
-  return drop_value(bucket_.put(call_, directory + marker_name_, "\n", {.confirm = false}));
+  return drop_value(bucket_.put(call_, directory + marker_name_, content, {.confirm = false}));
 }
 
 Result<void> DirectoryMove::remove_move_marker(const std::string& directory) const {
@@ -105,15 +108,28 @@ Result<void> DirectoryMove::create_targets() {
 
 Result<void> DirectoryMove::copy(bool target_exists) {
   if (Result<void> planned = plan(); !planned) return planned;
-  Result<void> status = put_move_marker(from_);
+  Result<void> status = put_move_marker(from_, kStartedMarker);
   if (!status && !may_have_applied(status.error())) return status;
-  if (status) status = put_move_marker(to_);
+  if (status) status = put_move_marker(to_, kStartedMarker);
   if (status) status = create_targets();
-  if (status) return status;
-  // The source is intact. If the partial copy cannot be removed, the move markers remain for the next attempt.
-  if (target_exists) created_.erase(to_);
-  if (remove_known(to_, created_)) (void)remove_move_marker(from_);
+  // If a source file is missing, another process may be performing the same move, so the copies must stay.
+  if (!status && status.error().code != ErrorCode::not_found) roll_back(target_exists);
   return status;
+}
+
+// Another process may resume the move while this one still runs, and then relies on the copies. It rewrites the
+// target's marker and then reads the source's. This function deletes the source's marker and then reads the target's.
+// At least one of the two therefore sees the other and stops.
+void DirectoryMove::roll_back(bool target_exists) {
+  if (!remove_move_marker(from_)) return;
+  bool may_remove = true;
+  if (!marker_name_.empty() && !created_.empty()) {
+    const Result<std::optional<ObjectMeta>> marker = bucket_.head(call_.ctx, to_ + marker_name_);
+    if (marker && !*marker) return;  // the other process has finished
+    may_remove = marker && (*marker)->size == kStartedMarker.size();
+  }
+  if (target_exists) created_.erase(to_);
+  if (!may_remove || !remove_known(to_, created_)) (void)put_move_marker(from_, kStartedMarker);
 }
 
 // The ETag of a copy differs from its source's after a multipart upload and with some kinds of encryption.
@@ -135,7 +151,11 @@ Result<bool> DirectoryMove::has_same_content(const Bucket::Copy& copy, const Lis
 }
 
 Result<void> DirectoryMove::copy_remaining() {
+  if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;  // see roll_back()
   if (Result<void> planned = plan(); !planned) return planned;
+  if (!copies_.empty() && !moved_.contains(from_ + marker_name_)) {
+    return fail(ErrorCode::would_block, fmt::format("{}: another process is cancelling this move; retry later", from_));
+  }
   const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
   if (!listed) return std::unexpected(listed.error());
   std::unordered_map<std::string_view, const ListedObject*> existing;

@@ -39,7 +39,9 @@ class DirectoryMove {
   Result<void> plan();
   // Creates copies_ and directory_markers_, and verifies them with a listing.
   Result<void> create_targets();
-  Result<void> put_move_marker(const std::string& directory) const;
+  // Removes the copies. If that fails, the move stays unfinished.
+  void roll_back(bool target_exists);
+  Result<void> put_move_marker(const std::string& directory, std::string_view content) const;
   Result<void> remove_move_marker(const std::string& directory) const;
   Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;
   // Deletes the objects below `prefix` that are in `known` and still have that ETag, then the move marker, then the
