@@ -306,10 +306,11 @@ void GitSnapshots::write_back(RestoreResult& result) {
 ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
   if (!ctx_.lease_ref.empty() || ctx_.disable_auto_pathlock) return {};
   for (const auto& [file, oid] : changes) {
-    const std::string path = client_path(file);
+    const Result<Path> path = Path::parse(client_path(file));
     // If the check fails, the write reports the error.
-    if (!client_.locks().leases().is_locked(path).value_or(false)) continue;
-    return fail_with("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
+    if (!path || !client_.locks().leases().is_locked(path->text()).value_or(false)) continue;
+    return fail_with("LockAcquisitionError",
+                     fmt::format("{} is locked; nothing was restored. Try again later", path->text()));
   }
   return {};
 }

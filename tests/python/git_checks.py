@@ -36,7 +36,8 @@ def check_same_results(upstream_module: Path, work: Path, our_git: dict, upstrea
     """Both modules build the same history, and both read each history alike."""
     actual = without_times(run_worker(OURS, work / "ours", our_git, "all"))
     expected = without_times(run_worker(upstream_module, work / "upstream", upstream_git, "all"))
-    assert [pair for pair in zip(actual, expected, strict=True) if pair[0] != pair[1]] == []
+    for ours, upstreams in zip(actual, expected, strict=True):
+        assert ours == upstreams, f"{ours}\n{upstreams}"
     for git in (our_git, upstream_git):
         actual, expected = (json.loads(run_worker(module, work, git, "read")) for module in (OURS, upstream_module))
         assert actual == expected

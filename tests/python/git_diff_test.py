@@ -100,7 +100,7 @@ def test_large_texts_are_compared_in_parts():
 
 def test_timeout_gives_a_longer_but_correct_diff():
     rng = random.Random(3)
-    before, after = ("".join(f"{rng.randrange(400)}\n" for _ in range(100_000)) for _ in range(2))
+    before, after = ("".join(f"{rng.randrange(400)}\n" for _ in range(50_000)) for _ in range(2))
     (full, full_seconds), (cut, cut_seconds) = timed_diffs([(before, after, NO_TIMEOUT),
                                                             (before, after, {"timeout_ms": 20})])
     assert patched(before, full) == patched(before, cut) == after

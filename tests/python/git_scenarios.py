@@ -28,11 +28,16 @@ def call(git, files, method, arguments):
         return f"{name_of(error)}: {error}"
 
 
-def health(toml_file):
+def health(toml_file, text):
+    Path(toml_file).write_text(text)
     try:
         return RAGFSBindingClient(git_config_path=toml_file).health()
     except Exception as error:  # noqa: BLE001
         return name_of(error)
+
+
+def health_of_each(toml_file, texts):
+    return [health(toml_file, text) for text in texts]
 
 
 def contents(number: int) -> dict:

@@ -57,19 +57,14 @@ def test_nothing_is_taken_for_absent(tmp_path, name):
 
 
 def test_git_config_path(tmp_path):
-    file = tmp_path / "git.toml"
     s3 = "[git]\nenabled = true\nbackend = 's3'\n[git.s3]\nregion = 'r'\naccess_key = 'a'\nsecret_key = 'b'\n"
     local = "[git]\nenabled = true\nlocal.base_dir = 'x'"
-    for text, expected in (("", {"git_enabled": "false"}),
-                           ("[git]\nenabled = false", {"git_enabled": "false", "git_backend": "local"}),
-                           (local, {"git_enabled": "true", "git_backend": "local"}),
-                           (s3 + "bucket = 'tree'", {"git_enabled": "true", "git_backend": "s3"})):
-        file.write_text(text)
-        assert scenario("health", file) == {"status": "healthy", **expected}
-    for text, error in ((s3, "RuntimeError"), ("git =", "RuntimeError"), ("git = 1", "RuntimeError"),
-                        ("[git]\nenabled = 1", "RuntimeError"), ("[git]\nenabled = true", "ValueError")):
-        file.write_text(text)
-        assert scenario("health", file) == error
+    off, on = ({"status": "healthy", "git_enabled": enabled} for enabled in ("false", "true"))
+    expected = {"": off, "[git]\nenabled = false": {**off, "git_backend": "local"},
+                local: {**on, "git_backend": "local"}, s3 + "bucket = 'tree'": {**on, "git_backend": "s3"},
+                s3: "RuntimeError", "git =": "RuntimeError", "git = 1": "RuntimeError",
+                "[git]\nenabled = 1": "RuntimeError", "[git]\nenabled = true": "ValueError"}
+    assert scenario("health_of_each", tmp_path / "git.toml", list(expected)) == list(expected.values())
 
 
 # Moves the branch while a commit, which has already read it, waits for the lock on the store.

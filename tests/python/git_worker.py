@@ -45,10 +45,13 @@ def make_history() -> None:
     put("new/n")
     commit("part", paths=["a", "none"])
     second = commit("all")
+    # Upstream keeps the emptied directory u in main's tree. This file makes the trees below differ from it in both.
+    put("side")
     commit("branch", branch="side/one")
     commit("\n\nodd message\n", branch="side/one.lock", author_name=" N Jr. ", author_email="")
     commit("beside a branch that looks like its lock", branch="side/two.lock")
     commit("part of a new branch", branch="side/two", paths=["a/b", "a/b/g.md", "a.b"])
+    client.rm("/local/acme/side", ctx=ACME)
     for paths in (*([path] for path in BAD_PATHS), "a", [1], [], ["a.b/c"], ["temp/t"], ["x" * 300]):
         record("git_commit", **AUTHOR, message="m", paths=paths)
     for invalid in ({"account": "../x"}, {"account": "_x"}, {"account": ""}, {"branch": "a b"}, {"branch": "a..b"},
