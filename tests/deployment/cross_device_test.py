@@ -7,8 +7,8 @@ import stat
 
 import pytest
 
-from deployed import (PERMISSION_DENIED, errors, give_to_nobody, python_calls, ragfs, read_files, server, succeeds,
-                      write_files)
+from deployed import (GUARD_FILE, PERMISSION_DENIED, errors, give_to_nobody, python_calls, ragfs, read_files, server,
+                      succeeds, write_files)
 from support import run
 
 pytestmark = pytest.mark.integration
@@ -73,7 +73,7 @@ def test_a_lower_directory_is_moved_in_every_interface(tmp_path):
             assert statuses() == [200, 404]
             assert http.json("POST", "/api/v1/rename?path=/o/c", {"newPath": "/o/c2"})[0] == 200
             assert statuses() == [404, 200]
-        assert sorted(os.listdir(root)) == ["a2", "b2", "c2"]
+        assert set(os.listdir(root)) == {"a2", "b2", "c2", GUARD_FILE}
         for name in "abc":
             assert describe(root / f"{name}2") == describe(tmp_path / "lower" / name), name
 

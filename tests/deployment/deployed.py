@@ -12,6 +12,7 @@ from support import BUILD
 from workers import worker_env
 
 PERMISSION_DENIED = 4  # an exit code
+GUARD_FILE = "backend_meta.json"  # created by every mount in Python
 
 
 def ragfs(*arguments, restrictions=(), stdin: str = "", env: dict | None = None) -> subprocess.CompletedProcess:
@@ -28,7 +29,7 @@ def succeeds(*arguments, **options) -> str:
 def config_file(folder: Path, **agfs) -> Path:
     """Writes a configuration with the given keys of storage.agfs."""
     file = folder / f"config{len(list(folder.glob('config*')))}.yaml"
-    file.write_text(json.dumps({"storage": {"agfs": agfs}}, default=str))
+    file.write_text("storage: " + json.dumps({"agfs": agfs}, default=str))
     return file
 
 
@@ -65,4 +66,4 @@ def write_files(root: Path, files: dict[str, str]) -> None:
 
 def read_files(root: Path) -> dict[str, str]:
     return {str(path.relative_to(root)): path.read_text() for path in root.rglob("*")
-            if path.is_file() and not path.is_symlink()}
+            if path.is_file() and not path.is_symlink() and path.name != GUARD_FILE}

@@ -52,6 +52,11 @@ def get(http, name: str) -> bytes:
     return body if status == 200 else status
 
 
+def read_whole(http, name: str) -> None:
+    """Reads through the cache. GET would read a large file in ranges, which are not cached."""
+    assert http.request("POST", "/api/v1/read_many", json.dumps({"paths": [f"/local/{name}"]}))[0] == 200
+
+
 def put(http, name: str, content: bytes) -> None:
     assert http.request("PUT", f"/api/v1/files?path=/local/{name}", content)[0] == 200
 
@@ -62,7 +67,7 @@ def counters(http) -> dict:
 
 def is_hit(http, name: str) -> bool:
     before = counters(http)["file_hit"]
-    get(http, name)
+    read_whole(http, name)
     return counters(http)["file_hit"] > before
 
 
@@ -134,7 +139,8 @@ def test_a_size_limit_affects_only_large_values(tmp_path, redis, setting, access
         http = stack.enter_context(cached_server(url, **login))
         write_files(http.data, {"large": "x" * (3 * MIB), "medium": "y" * (MIB + MIB // 2), "small": "z"})
         for _ in range(12):
-            assert len(get(http, "large")) == 3 * MIB
+            read_whole(http, "large")
+        assert counters(http)["fill_failed"] == 12
         put(http, "large", b"w" * (3 * MIB))
         assert get(http, "large") == b"w" * (3 * MIB)
         for name in ("medium", "small"):

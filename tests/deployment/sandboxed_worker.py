@@ -30,7 +30,7 @@ def main() -> None:
     calls = json.load(sys.stdin)
     sandbox.restrict(restrictions)
     client = ragfs_python.RAGFSBindingClient(**options)
-    print(json.dumps([invoke(client, *call) for call in calls]))
+    print(json.dumps([invoke(client, *call) for call in calls], default=str))
 
 
 main()

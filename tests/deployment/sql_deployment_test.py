@@ -91,6 +91,8 @@ def check_privileges(folder, writer: dict, reader: dict) -> None:
     config = sqlfs(folder, reader)
     assert succeeds("-c", config, "shell", stdin="cat /f\ngrep one\n") == "one/f:1:one\n"
     assert ragfs("-c", config, "write", "/f", "two").returncode == PERMISSION_DENIED
+    results, _ = python_calls([["mount", "sqlfs", "/s", reader], ["read", "/s/f"], ["write", "/s/f", "two"]])
+    assert results[1] == "one" and errors(results) == [results[2]], results
 
 
 def test_postgresql_users_need_no_ddl_rights(tmp_path, postgresql):
@@ -142,15 +144,14 @@ def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
     with mariadb_server(tmp_path, "--max-allowed-packet=1M") as mariadb:
         results, _ = python_calls([["mount", "sqlfs", "/s", mariadb.sql], ["write", "/s/f", "old"],
                                    ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 20) - 4096],
-                                   ["mkdir", "/s/d"], ["read", "/s/f"]])
+                                   ["write_context", "/s/d", None, "x" * (2 << 20), "small"],
+                                   ["read", "/s/d/.overview.md"], ["read", "/s/f"]])
         assert errors(results) == [results[2]] and "max_allowed_packet of 1048576" in results[2]["message"]
-        assert results[-1] == "old"
+        assert results[-2:] == ["small", "old"], "the other files of a batch are written"
         mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {mariadb.sql}}}\n"
         with server(mounts=mount) as http:
             status, reply = http.json("PUT", "/api/v1/files?path=/s/f", b"x" * (2 << 20))
             assert status == 413 and "max_allowed_packet" in reply["error"]
-            http.json("POST", "/api/v1/context", {"path": "/s/d", "content": "x" * (2 << 20), "abstract": "small"})
-            assert http.request("GET", "/api/v1/files?path=/s/d/.abstract.md")[2] == b"small"
 
 
 def test_mariadb_uses_tls_as_configured(tmp_path):

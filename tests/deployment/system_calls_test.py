@@ -42,7 +42,7 @@ def test_lock_files_stay_exclusive(tmp_path, denied):
     results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path}], ["write", "/l/f", "one"],
                                ["write", "/l/f", "two"], ["create", "/l/f"], ["read", "/l/f"]], denied)
     assert [error["error"] for error in errors(results)] == ["AGFSAlreadyExistsError"]
-    assert results[-1] == "two" and os.listdir(tmp_path) == ["f"]
+    assert results[-1] == "two" and read_files(tmp_path) == {"f": "two"}
 
 
 @both_errors

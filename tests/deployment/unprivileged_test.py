@@ -75,7 +75,7 @@ def test_python_reports_skipped_paths(tmp_path):
          ["list_with_abstracts", "/local", 5], ["grep", "/local/z", "needle", True]], **NOBODY)
     assert [entry["path"] for entry in tree if entry["extra"].get("skipped")] == DIRECTORIES
     assert [entry["path"] for entry in listing if entry.get("skipped")] == DIRECTORIES
-    assert tree[-1]["path"] == glob["entries"][-1]["path"] == "/local/z/last.md"
+    assert all("/local/z/last.md" in [entry["path"] for entry in found] for found in (tree, glob["entries"], listing))
     assert glob["skipped"] == DIRECTORIES and grep["skipped"] == DIRECTORIES_AND_FILES and grep["count"] == 2
     assert "skipped" not in complete
     assert log.count("skipped /local/") == 4, log
@@ -109,6 +109,7 @@ def test_lost_and_found_prevents_neither_encryption_nor_tree_locks(tmp_path):
     results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": tmp_path / "data"}],
                                ["pathlock_acquire_tree", {}, "/local", 0.0]], **NOBODY)
     assert not errors(results)
+    (tmp_path / "data/backend_meta.json").unlink()  # it marks the storage as unencrypted
     succeeds("-c", config, "write", "/local/f", "needle", **NOBODY)
     assert b"needle" not in (tmp_path / "data/f").read_bytes()
     result = ragfs("-c", config, "grep", "needle", "/local", **NOBODY)
