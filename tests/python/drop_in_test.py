@@ -91,7 +91,9 @@ def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, 
     module.unlink()
     assert installation.serve("three") == "found two\n"
     installation.install()
-    assert "found three" in installation.serve("four")
+    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache, server={"workers": 2})
+    output = installation.serve("four")
+    assert "found three" in output and "provider=redis consistency=revalidated" in output
 
 
 def test_doctor_names_the_module(installation):

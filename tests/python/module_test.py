@@ -126,6 +126,11 @@ def test_rejects_unusable_provider_libraries():
     assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libragfs_openviking.so") == "done"
 
 
+def test_provider_library_is_coherent_after_a_rollback_or_hang():
+    run_script("provider_library.py", BUILD / "libragfs_openviking.so",
+               config="storage: {agfs: {cache: {near_cache_bytes: 0, operation_timeout_ms: 200}}}")
+
+
 # Prints the hits of four files, then the provider.
 MERGED_SETTINGS = """
 import sys

@@ -244,7 +244,7 @@ def redis_deployments(folder):
                    {"endpoints": [SERVERS["tls"]], "tls_insecure_skip_verify": True},
                    {"mode": "cluster", "endpoints": [SERVERS["cluster"]]}):
         with started(folder, redis(**params), cachefs=CACHED, queuefs=CACHED, pathlock={"provider": "cache"}) as client:
-            assert is_cached(client), params
+            assert is_cached(client, "/local/f"), params
             leave_message_unacknowledged(client)
             client.rm("/queue/jobs", recursive=True)
             assert ("user=app" in redis_cli("CLIENT", "LIST")) or "username" not in params
