@@ -233,12 +233,15 @@ std::string SecondTier::incarnation() const {
 std::vector<std::string> SecondTier::warnings() const {
   std::vector<std::string> out;
   for (const ProviderDisk& disk : disks_.describe()) {
-    if (disk.state == ProviderDisk::State::serving) continue;
-    const bool absent = disk.state == ProviderDisk::State::absent;
-    out.push_back(fmt::format("disk directory {} is {}: {}", disk.directory, absent ? "not used" : disk.state_name(),
-                              disk.reason));
     if (disk.state == ProviderDisk::State::fenced) {
-      out.back() += "; replace or repair the disk, then run `ragfs disk attach` or restart";
+      out.push_back(
+          fmt::format("disk directory {} is fenced ({}); replace or repair the disk, then run `ragfs disk "
+                      "attach` or restart",
+                      disk.directory, disk.reason));
+    } else if (disk.state != ProviderDisk::State::serving) {
+      const bool suspended = disk.state == ProviderDisk::State::suspended;
+      out.push_back(fmt::format("disk directory {} is {}: {}", disk.directory, suspended ? "suspended" : "not used",
+                                disk.reason));
     }
   }
   return out;

@@ -86,7 +86,7 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   if (old->disk() != nullptr && !old->disk()->fence().fenced()) {
     return fail(ErrorCode::would_block,
                 fmt::format("{} is {}; it can be attached after `ragfs disk drain` has finished", old->directory(),
-                            old->describe().state_name()));
+                            old->describe().state == ProviderDisk::State::draining ? "draining" : "suspended"));
   }
   // Continue even if a call on the old disk hangs, because another disk may now be mounted in its place.
   old->drain(0);
