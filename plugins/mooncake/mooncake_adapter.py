@@ -218,13 +218,16 @@ class Store:
             raise InvalidOptions(problem)
         self.client = self.store_module.MooncakeDistributedStore()
         setup = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
+        # With offloading, close() does not unmount the segment of setup(), so the segment is mounted separately.
+        setup_bytes = 0 if self.ssd_dir else segment_bytes
         try:
-            code = self.client.setup(host, metadata, segment_bytes, buffer_bytes, protocol, device, master, **setup)
+            code = self.client.setup(host, metadata, setup_bytes, buffer_bytes, protocol, device, master, **setup)
         except ValueError as error:
             raise InvalidOptions(f"the store's client rejected its configuration: {error}") from error
         if code != 0:
             hint = ", or lacks --enable_offload=true" if self.ssd_dir else ""
             raise Unreachable(f"the master at {master} cannot be reached{hint} (setup: {code})")
+        self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
         self.client.register_buffer(arena, arena_bytes)  # required for RDMA; saves a copy otherwise
         self.arena = arena
@@ -265,6 +268,18 @@ class Store:
             except importlib.metadata.PackageNotFoundError:
                 pass
         return "unknown"
+
+    def mount_segment(self, size: int, protocol: str) -> list[str]:
+        mounted = self.client.allocate_and_mount_segment(size, protocol)
+        if mounted["ret"] != 0:
+            raise Unreachable(f"a segment of {size} bytes cannot be allocated or mounted (error {mounted['ret']})")
+        return mounted["segment_ids"]
+
+    def close(self) -> None:
+        """No other call may be running."""
+        if self.segment_ids:
+            self.client.unmount_and_free_segment(self.segment_ids)
+        self.client.close()
 
     def config(self, replicas: int, segment: str, preferred: bool):
         config = self.store_module.ReplicateConfig()

@@ -259,7 +259,7 @@ def main() -> int:
     if not store.has_segment:
         return 0  # no segment to unregister
     # Close the client, or the master lists the segment until its heartbeat times out.
-    end = threading.Thread(target=store.client.close, daemon=True)
+    end = threading.Thread(target=store.close, daemon=True)
     end.start()
     end.join(CLOSE_S)
     return 3 if end.is_alive() else 0

@@ -21,8 +21,8 @@ class MooncakeDiskFailure : public MooncakeFence {
         EXPECT_EQ(put_all(client, keys("busy", 5), 100), "");
       }
     });
-    inject_fault();
     const int64_t start_ns = Clock::system().monotonic_ns();
+    inject_fault();
     ASSERT_TRUE(eventually([&] { return gauge("disk_fenced") == 1; }));
     const int64_t fenced_ms = ms_since(start_ns);
     ASSERT_TRUE(eventually([&] { return unmounted(); }));
@@ -46,7 +46,8 @@ class MooncakeDiskFailure : public MooncakeFence {
     ASSERT_TRUE(disk_->shut_down());
     ASSERT_TRUE(eventually([&] { return unmounted(); }));
   }
-  static constexpr int kNeverS = 600;  // an offload interval that keeps all objects queued
+  static constexpr size_t kFillsSegment = 250;  // large objects; the allocator has room for 256
+  static constexpr int kNeverS = 600;           // an offload interval that keeps all objects queued
 };
 
 TEST_F(MooncakeDiskFailure, FileSystemShutdownIsFenced) {
@@ -154,7 +155,7 @@ TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
 TEST_F(MooncakeDiskFailure, OwnQueuedObjectsDoNotBlockTheSegment) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(kNeverS);
-  ASSERT_NO_FATAL_FAILURE(fence_with_queued(*owner_, kLargePerSegment * 92 / 100, kLargeBytes));
+  ASSERT_NO_FATAL_FAILURE(fence_with_queued(*owner_, kFillsSegment, kLargeBytes));
   const Keys later = keys("later", 2 * kLargePerSegment);
   EXPECT_EQ(put_all(*owner_, later, kLargeBytes), "");
   EXPECT_GT(hits(*owner_, later).size(), kLargePerSegment / 2);
@@ -165,7 +166,7 @@ TEST_F(MooncakeDiskFailure, QueuedObjectsOfAnotherClientDoNotBlockTheSegment) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(kNeverS);
   peer_ = connect(cluster_.config(/*segment_bytes=*/0));
-  ASSERT_NO_FATAL_FAILURE(fence_with_queued(*peer_, kLargePerSegment * 96 / 100, kLargeBytes));
+  ASSERT_NO_FATAL_FAILURE(fence_with_queued(*peer_, kFillsSegment, kLargeBytes));
   ASSERT_TRUE(wait_for_new_host(1));
   const Keys later = keys("later", kLargePerSegment / 2);
   EXPECT_EQ(put_all(*peer_, later, kLargeBytes), "");
