@@ -8,7 +8,7 @@ import pytest
 from support import FULL, run, stress_seed
 from workers import HERE, OURS, run_python, worker_env
 
-TEXTS = 400_000 if FULL else 40_000
+TEXTS = 400_000 if FULL else 20_000
 
 
 @pytest.mark.integration

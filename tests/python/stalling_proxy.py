@@ -22,7 +22,7 @@ class StallingProxy:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def stall(self) -> None:
-        """Holds all data until resume(). `stalled` is set when a request arrives."""
+        """Holds all data until resume(). `stalled` is set when data arrives."""
         self.stalled.clear()
         self.flowing.clear()
 
@@ -82,6 +82,8 @@ class StallingProxy:
                 if "held" in state:
                     state.remove("held")
                     self.answered.set()
+                if not self.flowing.is_set():
+                    self.stalled.set()
                 self.flowing.wait()
                 time.sleep(self.delay_s)
                 with contextlib.suppress(OSError):
