@@ -56,10 +56,14 @@ def proxy(endpoint: str, intercept):
 
 
 def test_snapshots_are_compatible_with_upstream(upstream_module, minio, tmp_path):
-    git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"), in_s3(minio, prefix=""))
     files = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": "files", "access_key_id": KEY,
              "secret_access_key": SECRET}
-    git_checks.check_alternating_commits(upstream_module, in_s3(minio), files)
+    # MinIO resets a connection after it has rejected a conditional PUT, and upstream does not retry its next request.
+    # Through the proxy, each request has its own connection.
+    with proxy(minio, lambda _, forward: forward()) as endpoint:
+        git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"),
+                                      in_s3(endpoint, prefix=""))
+        git_checks.check_alternating_commits(upstream_module, in_s3(endpoint), files)
 
 
 def test_concurrent_commits_are_not_lost(minio, tmp_path):
