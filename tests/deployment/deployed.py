@@ -33,12 +33,13 @@ def config_file(folder: Path, **agfs) -> Path:
     return file
 
 
-def python_calls(calls: list, restrictions=(), **client) -> tuple[list, str]:
+def python_calls(calls: list, restrictions=(), ragfs_config: str = "", **client) -> tuple[list, str]:
     """Returns the results of the calls, and the module's standard error."""
     result = subprocess.run([sys.executable, Path(__file__).with_name("sandboxed_worker.py"),
                              json.dumps([restrictions, client])], input=json.dumps(calls, default=str), text=True,
-                            capture_output=True, timeout=120, check=False, env={**os.environ, **worker_env()})
-    assert result.returncode == 0, result.stderr
+                            capture_output=True, timeout=120, check=False,
+                            env={**os.environ, **worker_env(config=ragfs_config)})
+    assert result.returncode == 0, (result.returncode, result.stderr)
     return json.loads(result.stdout), result.stderr
 
 

@@ -52,11 +52,6 @@ def get(http, name: str) -> bytes:
     return body if status == 200 else status
 
 
-def read_whole(http, name: str) -> None:
-    """Reads through the cache. GET would read a large file in ranges, which are not cached."""
-    assert http.request("POST", "/api/v1/read_many", json.dumps({"paths": [f"/local/{name}"]}))[0] == 200
-
-
 def put(http, name: str, content: bytes) -> None:
     assert http.request("PUT", f"/api/v1/files?path=/local/{name}", content)[0] == 200
 
@@ -67,7 +62,7 @@ def counters(http) -> dict:
 
 def is_hit(http, name: str) -> bool:
     before = counters(http)["file_hit"]
-    read_whole(http, name)
+    get(http, name)
     return counters(http)["file_hit"] > before
 
 
@@ -130,22 +125,22 @@ def test_the_documented_permissions_suffice_for_queues_and_locks(redis):
 
 @pytest.mark.parametrize("access", ["administrator", "acl", "proxy"])
 @pytest.mark.parametrize("setting", ["proto-max-bulk-len", "client-query-buffer-limit"])
-def test_a_size_limit_affects_only_large_values(tmp_path, redis, setting, access):
+def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, setting, access):
     assert redis.cli("CONFIG", "SET", setting, "2mb") == "OK"
     redis.cli("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@dangerous")
-    with contextlib.ExitStack() as stack:
-        url = stack.enter_context(twemproxy(tmp_path, redis)) if access == "proxy" else redis.url
-        login = {"username": "app", "password": "pw"} if access == "acl" else {}
-        http = stack.enter_context(cached_server(url, **login))
-        write_files(http.data, {"large": "x" * (3 * MIB), "medium": "y" * (MIB + MIB // 2), "small": "z"})
-        for _ in range(12):
-            read_whole(http, "large")
-        assert counters(http)["fill_failed"] == 12
-        put(http, "large", b"w" * (3 * MIB))
-        assert get(http, "large") == b"w" * (3 * MIB)
-        for name in ("medium", "small"):
-            assert wait_until(lambda name=name: is_hit(http, name), 10), name
-        assert counters(http)["breaker_opened"] == counters(http)["unknown_put"] == 0
+    write_files(tmp_path / "data", {"large": "x" * (3 * MIB), "medium": "y" * (MIB + MIB // 2), "small": "z"})
+    monkeypatch.setenv("REDIS_PASSWORD", "pw")
+    login = {"username": "app", "password_env": "REDIS_PASSWORD"} if access == "acl" else {}
+    with twemproxy(tmp_path, redis) if access == "proxy" else contextlib.nullcontext(redis.url) as url:
+        config = "storage: " + json.dumps({"agfs": {"cache": {"enabled": True, **cache_section(url, **login)}}})
+        results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}],
+                                   *[["read", "/l/large"]] * 12, ["write", "/l/large", 4 * MIB], ["read", "/l/large"],
+                                   *[["read", "/l/medium"], ["read", "/l/small"]] * 2, ["cache_stats"]],
+                                  ragfs_config=config)
+    assert not errors(results) and results[12] == 3 * MIB and results[14] == 4 * MIB
+    stats = results[-1]["counters"]
+    assert (stats["fill_failed"], stats["set_failed"], stats["file_hit"]) == (13, 1, 2), stats
+    assert stats["breaker_opened"] == stats["unknown_put"] == stats["new_epoch"] == 0
 
 
 def test_a_value_cannot_evict_the_whole_cache(redis):

@@ -1,7 +1,7 @@
 """Runs calls on ragfs_python in a sandbox, and prints the results.
 
 Argument: JSON with the restrictions of sandbox.py and the constructor's keyword arguments. Standard input and output
-are JSON lists of [method, arguments...] and of results. The data of `write` is a string or a number of bytes.
+are JSON lists of [method, arguments...] and of results. Large file contents are represented by their size.
 """
 
 import json
@@ -9,9 +9,6 @@ import sys
 
 import oracle
 import sandbox
-
-oracle.stand_in_for_openviking()
-import ragfs_python  # noqa: E402
 
 
 def invoke(client, method: str, *arguments):
@@ -22,13 +19,19 @@ def invoke(client, method: str, *arguments):
         value = getattr(client, method)(*arguments)
     except Exception as error:  # an exception is a result too
         return {"error": type(error).__name__, "message": str(error)}
-    return value.decode() if isinstance(value, bytes) else value
+    if isinstance(value, bytes):
+        return value.decode() if len(value) < 1000 else len(value)
+    return value
 
 
 def main() -> None:
     restrictions, options = json.loads(sys.argv[1])
     calls = json.load(sys.stdin)
-    sandbox.restrict(restrictions)
+    sandbox.restrict([text for text in restrictions if text != "nobody"])
+    oracle.stand_in_for_openviking()
+    import ragfs_python
+
+    sandbox.restrict([text for text in restrictions if text == "nobody"])  # who may be unable to read the module
     client = ragfs_python.RAGFSBindingClient(**options)
     print(json.dumps([invoke(client, *call) for call in calls], default=str))
 

@@ -100,7 +100,8 @@ def test_the_disk_tier_needs_no_optional_call(tmp_path, error):
     options = {"restrictions": [*without_optional_calls(error), "O_DIRECT=EINVAL"]}
     assert succeeds("-c", config, "cat", "/f", **options) == "content"
     output = succeeds("-c", config, "shell", stdin="cat /f\n--json cache stats\n", **options)
-    assert json.loads(output.removeprefix("content"))["counters"]["file_hit"] == 1
+    metrics = json.loads(output.removeprefix("content"))["provider_metrics"]
+    assert metrics["disk_hits_total"] > 0 and metrics["disk_direct_fallbacks_total"] > 0
 
 
 def test_the_engine_host_needs_no_optional_call():
@@ -119,7 +120,7 @@ def test_the_state_directory_is_optional(tmp_path, redis, home):
     (tmp_path / "home").mkdir()
     if home == "read-only":
         (tmp_path / "home/.local/state/ragfs/n").mkdir(parents=True)
-    result = ragfs("-c", config, "shell", stdin="write /f new\ncat /f\n--json cache stats\n", restrictions=["nobody"],
-                   env={"HOME": str(tmp_path / "home"), "XDG_STATE_HOME": ""})
-    assert result.returncode == 0 and "state_dir" in result.stderr, result.stderr
-    assert json.loads(result.stdout.removeprefix("new"))["counters"]["file_hit"] == 1
+    options = {"restrictions": ["nobody"], "env": {"HOME": str(tmp_path / "home"), "XDG_STATE_HOME": ""}}
+    output = succeeds("-c", config, "shell", stdin="write /f new\ncat /f\n--json cache stats\n", **options)
+    assert json.loads(output.removeprefix("new"))["counters"]["file_hit"] == 1
+    assert "the next start will be cold" in succeeds("-c", config, "doctor", **options)

@@ -43,6 +43,14 @@ Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t r
   return std::unexpected(std::move(last_error));
 }
 
+Result<RespValue> NodePool::run_isolated(std::string_view command, Deadline deadline) {
+  const auto connection = open_any(Deadline::earlier(deadline, Deadline::in_ms(context_.config.connect_timeout_ms)));
+  if (!connection) return std::unexpected(connection.error());
+  Request request(command, 1, deadline);
+  if (auto done = (*connection)->pipeline.run(request); !done) return std::unexpected(std::move(done.error()));
+  return std::move(request.replies.front());
+}
+
 Result<void> NodePool::run_on(Connection& connection, Request& request) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   connection.used_ns.store(now_ns, std::memory_order_relaxed);

@@ -41,6 +41,10 @@ class NodePool {
   // are retried if they are `repeatable` or were not sent. Errors: timeout, unavailable, invalid_data, would_block.
   Result<std::vector<RespValue>> run(std::string_view commands, size_t reply_count, Deadline deadline, bool repeatable);
 
+  // Sends one command on a temporary connection, so that losing it affects neither other requests nor the Incarnation.
+  // Returns the reply, which may be an error reply. Errors: timeout, unavailable, invalid_data.
+  Result<RespValue> run_isolated(std::string_view command, Deadline deadline);
+
   // Runs an identity check. Returns true if the server replies and its identity, including its role, is unchanged.
   bool verify(Deadline deadline);
   // Closes all connections. The next request locates the server again.

@@ -12,7 +12,7 @@ namespace ragfs::redis {
 namespace {
 
 constexpr int64_t kConfiguredLimitTtlMs = 1'000;
-constexpr int64_t kProbedLimitTtlMs = 60'000;  // longer, because a rejected probe costs a connection
+constexpr int64_t kProbedLimitTtlMs = 60'000;  // longer, because a probe costs a connection and a large transfer
 
 struct LimitSetting {
   std::string_view name;
@@ -28,13 +28,15 @@ constexpr std::array<LimitSetting, 4> kLimitSettings = {{
 }};
 
 // Sends a SET with an invalid option, which the server reads completely and then rejects. Errors: unavailable if the
-// command was not read completely; those of NodePool::run().
+// command was not read completely; would_block if the time did not suffice.
 Result<void> probe_value_size(NodePool& pool, std::string_view key, size_t bytes, Deadline deadline) {
   std::string command = encode_command({"SET", key, "", "SIZEPROBE"});
   fill_empty_argument(command, {std::string(bytes, ' ')});
-  const auto replies = pool.run(command, 1, deadline, /*repeatable=*/bytes == 0);
-  if (!replies) return std::unexpected(replies.error());
-  const std::string_view reply = replies->front().text.view();
+  Result<RespValue> result = pool.run_isolated(command, deadline);
+  // The extra connection and transfer can take too long although the server is healthy.
+  if (!result && result.error().code == ErrorCode::timeout) result.error().code = ErrorCode::would_block;
+  if (!result) return std::unexpected(std::move(result.error()));
+  const std::string_view reply = result->text.view();
   // Replies such as OOM, NOPERM and MOVED also prove that the command was read.
   if (classify(reply) != ReplyError::other || reply.starts_with("ERR syntax error")) return {};
   return fail(ErrorCode::unavailable, error_of_reply(reply, pool.name()).message);

@@ -3,8 +3,8 @@
 // Redis closes a connection whose command exceeds proto-max-bulk-len or client-query-buffer-limit. That would fail the
 // other requests on the connection and look like an outage. Neither limit can be set below 1 MiB, so smaller values
 // need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a command of
-// the same size that has no effect is sent. All servers of a client are assumed to have the same limits.
-// Thread-safety: all methods may be called from any thread. No lock is held during I/O.
+// the same size that has no effect is sent on a separate connection. All servers of a client are assumed to have the
+// same limits. Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
 #include <cstdint>
