@@ -34,8 +34,9 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   if (options.has_redis() && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
   if (options.runtime && options.runtime->enabled) {
     if (const auto invalidated = invalidate_upstream_entries(*options.runtime); !invalidated) {
-      if (invalidated.error().code == ErrorCode::config) return provider_init_error(invalidated.error().text());
-      warn("cannot invalidate the entries of OpenViking's own module: " + invalidated.error().text() +
+      const Error& error = invalidated.error();
+      if (error.code == ErrorCode::config) return provider_init_error("cache provider unavailable: " + error.message);
+      warn("cannot invalidate the entries of OpenViking's own module: " + error.text() +
            ". Empty the cache before you return to that module.");
     }
   }

@@ -112,7 +112,7 @@ def expect_error(text, dynamic, enabled=True, **sections):
     else:
         sys.exit(f"{dynamic} was accepted")
 
-expect_error("/x.so: cannot be loaded", {"library": "/x.so"})
+expect_error("failed to load dynamic provider /x.so", {"library": "/x.so"})
 expect_error("the path must be absolute", {"library": "libm.so.6"})
 expect_error("does not export openviking_cache_provider_v1", {"library": ragfs_python.__file__})
 expect_error("colour: unknown key", {"library": sys.argv[1], "colour": 1})

@@ -97,7 +97,9 @@ Result<const ov::ProviderApi*> load_api(const std::string& file) {
   };
   if (!file.starts_with('/')) return unusable("the path must be absolute");
   void* const library = ::dlopen(file.c_str(), RTLD_LAZY | RTLD_LOCAL);
-  if (library == nullptr) return unusable(fmt::format("cannot be loaded: {}", ::dlerror()));
+  if (library == nullptr) {
+    return fail(ErrorCode::config, fmt::format("failed to load dynamic provider {}: {}", file, ::dlerror()));
+  }
   const auto entry = reinterpret_cast<const ov::ProviderApi* (*)()>(::dlsym(library, "openviking_cache_provider_v1"));
   const ov::ProviderApi* const api = entry == nullptr ? nullptr : entry();
   if (api == nullptr) return unusable("does not export openviking_cache_provider_v1");
