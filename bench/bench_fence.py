@@ -21,6 +21,7 @@ sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/http")]
 
 from loop_disk import LoopDisk  # noqa: E402
 from ragfs_server import Server  # noqa: E402
+from support import BUILD, run  # noqa: E402
 
 CLIENTS = 4
 FILES = 2000
@@ -66,8 +67,8 @@ def measure(name: str, seconds: float) -> dict:
         with Server(arguments=["--durability", "none"], cache=cache) as server:
             assert server.url, server.start_error
             events = {"shutdown": disk.cut_power,
-                      "freeze": lambda: subprocess.run(["fsfreeze", "--freeze", disk.path], check=True),
-                      "drain": lambda: server.json("POST", "/api/v1/disks/drain", {"directory": str(disk.path)})}
+                      "freeze": lambda: run(["fsfreeze", "--freeze", disk.path]),
+                      "drain": lambda: run([BUILD / "ragfs", "--server", server.url, "disk", "drain", disk.path])}
             connection = server.connection()
             for number in range(FILES):
                 (server.data / str(number)).write_bytes(DATA)

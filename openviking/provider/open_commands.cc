@@ -5,6 +5,7 @@
 #include "openviking/provider/provider_commands.h"
 #include "openviking/provider/redis_commands.h"
 #include "ragfs/base/features.h"
+#include "ragfs/cache/recovery/state_dir.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
@@ -43,6 +44,14 @@ bool runs_in_process(const CacheConfig& cache) {
   return cache.provider == "embedded";
 }
 
+// A provider with local disks records their mount points in the default state directory.
+CacheConfig with_state_dir(CacheConfig cache) {
+  if (cache.embedded.disk.directories.empty() && cache.mooncake.ssd_dir.empty()) return cache;
+  const StateDir directory(StateDir::default_path(cache.name_space));
+  if (directory.make()) cache.state_dir = directory.path();
+  return cache;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child) {
@@ -65,7 +74,7 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
     auto disabled = std::make_shared<DisabledProvider>("a child of fork() cannot use its parent's in-process cache");
     return std::make_unique<ProviderCommands>(std::move(disabled), timeout_ms);
   }
-  auto provider = open_provider(cache);
+  auto provider = open_provider(with_state_dir(cache));
   if (!provider) return std::unexpected(std::move(provider.error()));
   return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms);
 }

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -131,6 +132,36 @@ def test_unmounted_disk_is_not_replaced_by_the_file_system_below(subdirectory):
             run(["umount", disk.path])
             os.remove(server.disk("attach", directory).stderr.partition("or delete ")[2].split()[0])
             assert server.must("attach", directory)["state"] == "serving"
+
+
+# Creates and closes a cache through the C interface of the provider library. Arguments: the library, its parameters.
+OPEN_LIBRARY = """
+import sys
+from ctypes import *
+class Slice(Structure):
+    _fields_ = [("data", c_char_p), ("size", c_size_t)]
+library, libc = CDLL(sys.argv[1]), CDLL(None)
+library.openviking_cache_provider_v1.restype = POINTER(c_size_t)
+api = library.openviking_cache_provider_v1()
+host = (c_void_p * 4)(api[0] & 0xffffffff, 32, cast(libc.malloc, c_void_p), cast(libc.free, c_void_p))
+provider, error, parameters = c_void_p(), Slice(), sys.argv[2].encode()
+create = CFUNCTYPE(c_int32, c_void_p, Slice, c_void_p, c_void_p)(api[2])
+assert create(host, Slice(parameters, len(parameters)), byref(provider), byref(error)) == 0
+assert CFUNCTYPE(c_int32, c_void_p, c_void_p)(api[4])(provider, byref(error)) == 0
+"""
+
+
+@pytest.mark.integration
+@needs_root
+def test_provider_library_detects_an_unmounted_disk():
+    with LoopDisk("ext4") as disk:
+        parameters = json.dumps({"embedded": {"disk": {"directories": [str(disk.path)]}}})
+        command = [sys.executable, "-c", OPEN_LIBRARY, BUILD / "libragfs_openviking.so", parameters]
+        run(command)
+        assert (disk.path / "OWNER").exists()
+        run(["umount", disk.path])
+        run(command)
+        assert list(disk.path.iterdir()) == []
 
 
 @pytest.mark.integration

@@ -95,7 +95,7 @@ def request_for(route, operation, path, handle=999):
     """Returns the target and body of a well-formed request for `path`. A new required argument raises KeyError."""
     values = {"path": path, "paths": [path], "newPath": path + "2", "pattern": "class.*" if "grep" in route else "**",
               "size": 0, "mode": 0o600, "data": "changed", "content": "changed", "recursive": True, "fstype": "memfs",
-              "library_path": "x"}
+              "library_path": "x", "directory": "x"}
     query = "&".join(f"{param['name']}={str(values[param['name']]).replace('True', 'true')}"
                      for param in operation["parameters"]
                      if param["in"] == "query" and (param.get("required") or param["name"] == "recursive"))

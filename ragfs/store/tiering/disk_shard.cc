@@ -268,7 +268,7 @@ void DiskShard::drain(int64_t grace_ms) {
 
 // The disk is not marked as clean, because it misses all later deletes.
 void DiskShard::finish_drain() {
-  if (auto created = disk_->create_drain_file(); !created && !disk_->fence().fenced()) {
+  if (auto created = disk_->create_drain_file(); !created && describe().state != ProviderDisk::State::fenced) {
     store_log(shared_->log, fmt::format("action=disk_drain_not_saved dir={} - {}; a restart will use the disk again",
                                         directory(), created.error().message));
   }
