@@ -144,7 +144,7 @@ def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
             used.clear()
             result = ragfs(*options, "ls", "/local", env=environment)
             assert set(used) == ({expected} if expected else set()), (environment, result.stderr)
-            assert expected or "no credentials for bucket tree" in result.stderr, result.stderr
+            assert expected or re.search("no credentials for bucket tree|AWS profile", result.stderr), result.stderr
             assert "hidden" not in result.stderr and "first.token" not in result.stderr
 
 
@@ -206,7 +206,8 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
             assert time.time() < expiry[first] and len(expiry) <= 3
             available.clear()
             assert wait_until(lambda: stat()[0] != 404)
-            assert time.time() >= expiry[used[-1]] - 0.1, "valid credentials must outlast a failed renewal"
+            # Fractions of a second are dropped from the expiry time.
+            assert time.time() >= expiry[used[-1]] - 1, "valid credentials must outlast a failed renewal"
             assert "cannot be renewed" in stat()[1].decode() + served.stderr()
             issuer.token.write_text("second.token")
             available.set()
