@@ -21,9 +21,11 @@ Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
   const Result<FileInfo> existing = file_system.stat(Context(), guard);
   if (existing) return {};
-  if (existing.error().code == ErrorCode::timeout) return std::unexpected(existing.error());
+  // EACCES means a missing permission. Other denials mean invalid credentials.
+  const Error& error = existing.error();
+  const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
+  if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
   Result<void> created = file_system.create(Context(), guard);
-  // EACCES means a missing permission. Invalid credentials still fail the mount.
   const bool is_harmless =
       !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only ||
                    created.error().sys_errno == EACCES);

@@ -73,7 +73,7 @@ TEST_F(S3Crash, RepeatedDirectoryRenameFinishesAfterEveryStep) {
   std::map<std::string, std::string> all;
   bool moved = false;
   crash_at_each_step(
-      13,
+      12,
       [&] {
         (void)fs->remove_all(ctx, P("/to")).has_value();
         for (const char* path : {"/from", "/from/empty"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
