@@ -23,7 +23,10 @@ class MooncakeDiskServer : public MooncakeFence {
     const redis_test::TempDir& dir = cluster_.dir();
     std::filesystem::create_directory(dir / "tree");
     for (int i = 0; i < kFiles; ++i) std::ofstream(dir / fmt::format("tree/{}", i)) << content(i);
+    std::ofstream(dir / "tokens") << token_ << " scopes=read,admin,metrics\n";
+    std::filesystem::permissions(dir / "tokens", std::filesystem::perms::owner_read);
     std::ofstream(dir / "ragfs.yaml") << fmt::format(R"(
+server: {{tokens_file: tokens}}
 storage:
   agfs:
     mounts: [{{path: /, type: localfs, local_dir: tree}}]
@@ -53,11 +56,11 @@ storage:
     return out;
   }
   std::string get(const std::string& target) const {
-    return output_of({"curl", "-s", "--noproxy", "*", url_ + target});
+    return output_of({"curl", "-s", "--noproxy", "*", "--oauth2-bearer", token_, url_ + target});
   }
   std::string metrics() const { return get("/metrics"); }
   std::string disk_command(std::vector<std::string> words) const {
-    words.insert(words.begin(), {built("ragfs"), "--server", url_, "disk"});
+    words.insert(words.begin(), {"env", "RAGFS_TOKEN=" + token_, built("ragfs"), "--server", url_, "disk"});
     return output_of(words);
   }
   bool all_files_are_correct() const {
@@ -75,6 +78,7 @@ storage:
 
   const std::string address_ = fmt::format("127.0.0.1:{}", redis_test::free_port());
   const std::string url_ = "http://" + address_;
+  const std::string token_ = "9d41c7e05ab8f3627c1e";
   pid_t server_ = 0;
 };
 
@@ -82,7 +86,7 @@ TEST_F(MooncakeDiskServer, ReplacesAFailedDiskWithoutClientErrors) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   ASSERT_NO_FATAL_FAILURE(serve());
   const std::string directory = disk_->directory();
-  const std::string gauge = "ragfs_store_disk_fenced{dir=\"0\"} ";  // host paths need a token
+  const std::string gauge = fmt::format("ragfs_store_disk_fenced{{dir=\"{}\"}} ", directory);
   EXPECT_TRUE(metrics().contains(gauge + "0"));
   read_until_offloaded();
 
@@ -92,7 +96,7 @@ TEST_F(MooncakeDiskServer, ReplacesAFailedDiskWithoutClientErrors) {
   EXPECT_TRUE(get("/api/v1/health").contains("a disk is unavailable")) << get("/api/v1/health");
   EXPECT_TRUE(disk_command({"list"}).contains("fenced"));
   EXPECT_TRUE(disk_command({"drain", directory}).contains("can be unmounted"));
-  fmt::print("{}", disk_command({"attach", directory}));
+  EXPECT_TRUE(disk_command({"attach", directory}).contains("repair or replace the disk"));
   EXPECT_TRUE(disk_command({"list"}).contains("fenced")) << "a dead disk was attached";
   ASSERT_TRUE(disk_->unmount() && disk_->mount());
 
