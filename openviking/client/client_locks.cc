@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
 
 namespace ragfs::openviking {
@@ -14,6 +15,9 @@ ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const Res
   // The lock file of a directory is inside that directory.
   const auto lock_file = Path::parse(is_dir ? directory_lock_path(path) : path);
   if (!lock_file) return {};
+  const PathView in_mount = lock_file->view().relative_to(location.mount.path);
+  if (auto marked = make_marker_parents(*location.mount.file_system, Context(), in_mount); !marked)
+    return std::unexpected(to_client_error(marked.error(), location.plugin(), ClientOp::other));
   auto created = table_.ensure_parent_dirs(Context(), *lock_file, kDefaultDirMode);
   if (created || created.error().code != ErrorCode::not_a_directory) return {};
   const std::string dir = path.substr(0, path.rfind('/'));
@@ -66,6 +70,13 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
     return LeaseManager::Hold();
   }
   auto guard = leases().hold(std::move(requests), timeout_ms_);
+  // With lock files, the directories have been created together with those files.
+  if (guard && make_parents && !in_redis_ && locks_.file_store() == nullptr) {
+    for (const auto& [location, tree] : targets) {
+      if (auto marked = make_marker_parents(*location->mount.file_system, ctx, location->in_mount()); !marked)
+        return std::unexpected(to_client_error(marked.error(), location->plugin(), op));
+    }
+  }
   if (guard) return std::move(*guard);
   const ResolvedPath& first = *targets.front().location;
   if (!make_parents && guard.error().code == ErrorCode::not_found) {

@@ -10,7 +10,7 @@ import pytest
 
 import s3_expected
 from support import installed_tool, reserved_port, wait_until
-from workers import HERE, OURS, run_python
+from workers import EMBEDDED, HERE, OURS, run_python
 
 pytestmark = pytest.mark.integration
 
@@ -71,6 +71,19 @@ def test_s3fs_is_compatible_with_upstream(upstream_module, minio):
                       "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
         assert call("write", parameters, writer) == s3_expected.tree(), f"{prefix}, by the writer"
         assert call("read", parameters, reader) == s3_expected.tree(), f"{prefix}, by the other"
+
+
+@pytest.mark.parametrize("locks", ["filesystem", "memory"])
+def test_directories_outlast_their_files_as_in_upstream(upstream_module, minio, locks):
+    def directories(prefix: str, **options) -> list[str]:
+        parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": prefix,
+                      "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
+        return json.loads(run_python(HERE / "s3_directories.py", json.dumps(parameters), locks, **options))
+
+    expected = directories("upstream", module=upstream_module)
+    assert "write/a" in expected and "unlocked_write" not in expected
+    assert directories("uncached") == expected
+    assert directories("cached", config=EMBEDDED) == expected
 
 
 def test_markers_with_bytes_and_files_beside_directories(moto):

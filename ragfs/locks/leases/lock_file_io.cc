@@ -12,6 +12,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
 
 namespace ragfs {
@@ -239,6 +240,9 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   const auto location = locate(file);
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
   const Context ctx;
+  if (make_parents) {
+    if (auto created = make_marker_parents(location->writer(), ctx, location->within()); !created) return created;
+  }
   for (int attempt = 1;; ++attempt) {
     const auto written =
         location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);
