@@ -92,6 +92,7 @@ inline BackendHarness make_s3_harness() {
 inline BackendHarness make_seaweedfs_harness() {
   s3::S3Config config = s3_test::S3Server::shared(s3_test::S3Server::Kind::seaweedfs).fresh_config();
   config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
+  config.encoded_chars += '\\';      // as docs/s3.md advises
   return {.dir = nullptr, .fs = s3::S3FileSystem::open(config).value()};
 }
 

@@ -300,6 +300,7 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
                 assert names() == {"kept"}
             assert "not found" in ragfs(*options, "cat", "/local/d/gone0").stderr
             assert "not a directory" in ragfs(*options, "write", "/local/d/kept/below", "x").stderr
+            assert "normalize_encoding_chars" in ragfs(*options, "write", "/local/d\\kept", "x").stderr
             # The store omits "kept" from a short listing without a delimiter, because empty directories precede it.
             assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
             succeeds(*options, "write", "/local/d/gone0", "file")

@@ -94,6 +94,12 @@ Namespace namespace_of_server(std::string_view server) {
   return server == "AmazonS3" || server.starts_with("MinIO") ? Namespace::flat : Namespace::unknown;
 }
 
+// SeaweedFS reads a backslash as a slash, so the request would reach another path.
+bool has_backslash(const S3Request& request) {
+  const auto is_such_prefix = [](const auto& pair) { return pair.first == "prefix" && pair.second.contains('\\'); };
+  return request.key.contains('\\') || std::ranges::any_of(request.query, is_such_prefix);
+}
+
 // A server may ignore the Range header and send the whole object.
 void apply_ignored_range(const S3Request& request, S3Response& response) {
   if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
@@ -225,6 +231,12 @@ size_t RequestGroup::start(S3Request request) {
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);
+  if (endpoint_->features.key_namespace == Namespace::hierarchical && has_backslash(request)) {
+    pending->result =
+        fail(ErrorCode::invalid_path, fmt::format("s3 {}: this store cannot keep a backslash in a key; add it to "
+                                                  "normalize_encoding_chars",
+                                                  describe_request(request)));
+  }
   pending->request = std::move(request);
   const size_t id = ++last_id_;
   pending_.emplace(id, std::move(pending));

@@ -100,6 +100,7 @@ class RequestGroup {
   // - timeout, network: the outcome is unknown; the request may still be applied.
   // - would_block: the deadline expired before the request was sent.
   // - permission_denied: the credentials have expired and cannot be renewed.
+  // - invalid_path: the store cannot represent the key.
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
   Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
