@@ -11,8 +11,6 @@ import git_checks
 from git_checks import MAIN, scenario
 from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
 
-pytestmark = pytest.mark.integration
-
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
 
@@ -55,22 +53,33 @@ def proxy(endpoint: str, intercept):
             server.shutdown()
 
 
-def test_snapshots_are_compatible_with_upstream(upstream_module, minio, tmp_path):
+@pytest.fixture
+def minio_for_upstream(minio):
+    """Gives each request its own connection, because upstream fails when MinIO resets one after a rejected PUT."""
+    with proxy(minio, lambda _, forward: forward()) as endpoint:
+        yield endpoint
+
+
+@pytest.mark.full
+def test_results_equal_upstreams(upstream_module, minio, minio_for_upstream, tmp_path):
+    git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"),
+                                  in_s3(minio_for_upstream, prefix=""))
+
+
+@pytest.mark.integration
+def test_modules_commit_alternately(upstream_module, minio, minio_for_upstream):
     files = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": "files", "access_key_id": KEY,
              "secret_access_key": SECRET}
-    # MinIO resets a connection after it has rejected a conditional PUT, and upstream does not retry its next request.
-    # Through the proxy, each request has its own connection.
-    with proxy(minio, lambda _, forward: forward()) as endpoint:
-        git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"),
-                                      in_s3(endpoint, prefix=""))
-        git_checks.check_alternating_commits(upstream_module, in_s3(endpoint), files)
+    git_checks.check_alternating_commits(upstream_module, in_s3(minio_for_upstream), files)
 
 
+@pytest.mark.integration
 def test_concurrent_commits_are_not_lost(minio, tmp_path):
     (tmp_path / "root").mkdir()
     git_checks.check_concurrent_commits(in_s3(minio), tmp_path / "root")
 
 
+@pytest.mark.integration
 def test_races_and_failures_of_requests(minio, tmp_path):
     root = tmp_path / "root"
     (root / "acme").mkdir(parents=True)
@@ -118,6 +127,7 @@ def test_races_and_failures_of_requests(minio, tmp_path):
     assert history() == ["unanswered", "moves", "creates"]
 
 
+@pytest.mark.integration
 def test_settings(minio, tmp_path):
     def log(git: dict, **env: str) -> str:
         return scenario("call", git, tmp_path, "git_log", MAIN, **env)
