@@ -43,7 +43,7 @@ def proxy(endpoint: str, intercept):
                 self.end_headers()
                 self.wfile.write(data)
 
-        do_GET = do_HEAD = do_PUT = do_DELETE = respond
+        do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()

@@ -88,7 +88,7 @@ class Server(Api):
     """One openviking-server. It can be started repeatedly, and is killed at the end of the `with` block.
 
     `folder` is created for its ov.conf, log and home directory, and for its workspace unless `settings` names one.
-    `settings` are the sections of ov.conf. `ragfs_config` is the text of a RAGFS_CONFIG file.
+    `settings` are the sections of ov.conf, which start() writes. `ragfs_config` is the text of a RAGFS_CONFIG file.
     """
 
     def __init__(self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = ""):
@@ -99,9 +99,8 @@ class Server(Api):
         self._log = folder / "server.log"
         self._variables = environment.variables(home=folder)
         folder.mkdir(parents=True)
-        conf = {**settings, "server": {"host": "127.0.0.1", "port": self.port, **settings.get("server", {})},
-                "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})}}
-        (folder / "ov.conf").write_text(json.dumps(conf, indent=2))
+        self.settings = {**settings, "server": {"host": "127.0.0.1", "port": self.port, **settings.get("server", {})},
+                         "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})}}
         if ragfs_config:
             (folder / "ragfs.yaml").write_text(ragfs_config)
             self._variables["RAGFS_CONFIG"] = str(folder / "ragfs.yaml")
@@ -118,6 +117,7 @@ class Server(Api):
 
     def start(self, *arguments: str) -> None:
         """Returns when the server is ready. Fails unless it has loaded exactly the environment's module."""
+        (self.folder / "ov.conf").write_text(json.dumps(self.settings, indent=2))
         command = [self.environment.python, self.environment.server_program, "--config", "ov.conf", *arguments]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(command, env=self._variables, cwd=self.folder, stdin=subprocess.DEVNULL,

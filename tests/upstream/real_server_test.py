@@ -6,6 +6,7 @@ import time
 import pytest
 
 from fake_models import FakeModels
+from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
 from openviking_environment import Environment
 from openviking_server import TIMEOUT_S, Api, Server, s3_storage
 from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
@@ -179,6 +180,8 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
         check_log(server, [announcement])
 
         environment.uninstall()
+        if backend == "s3fs":
+            server.settings["git"] = {"s3": {"endpoint": request.getfixturevalue("minio_for_upstream")}}
         server.start()
         check_everything()
         restore(server, second, edited)

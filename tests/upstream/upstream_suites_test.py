@@ -1,6 +1,7 @@
 """Runs OpenViking's own tests on its module and on ours. No test may pass only on upstream's."""
 
 import hashlib
+import inspect
 import json
 import sys
 from collections import Counter
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
 from openviking_environment import Environment
 from openviking_server import s3_storage
 from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
@@ -30,12 +32,13 @@ class Suite:
 SUITES = {
     "storage": Suite(min_passed=1230, min_mounting=80, patterns=[
         "storage", "pyagfs", "transaction", "agfs/test_async_client.py", "agfs/test_fs_binding.py",
-        "misc/test_config_validation.py", "misc/test_pyagfs_loader.py"]),
+        "misc/test_config_validation.py", "misc/test_pyagfs_loader.py",
+        "service/test_reindex_file_lock.py"]),  # storage/test_reindex_msg.py depends on the imports of this file
     "snapshot": Suite(min_passed=123, min_mounting=68, patterns=[
         "agfs/test_git_binding.py", "agfs/test_viking_fs_git.py", "client/test_git_versioning_http.py",
         "server/test_api_snapshot.py", "server/test_compile_studio.py", "unit/test_create_agfs_client_git.py",
         "unit/test_fs_service_git_forwarders.py", "unit/test_git_config.py", "unit/test_snapshot_*.py"]),
-    "s3": Suite(min_passed=7, min_mounting=4, patterns=["agfs/test_*_s3.py"]),
+    "s3": Suite(min_passed=9, min_mounting=6, patterns=["agfs/test_*_s3.py"]),
     "privacy": Suite(min_passed=195, min_mounting=60, patterns=[
         "server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"]),
     "encryption": Suite(min_passed=61, min_mounting=8, patterns=[
@@ -48,22 +51,25 @@ SUITES = {
         "server/test_content_*.py", "server/test_filesystem_router.py"]),
     "search": Suite(min_passed=80, min_mounting=80, patterns=["server/test_api_search.py"]),
 }
-# Besides the suite's patterns, these files determine the results on upstream's module.
+# Files that affect the results on upstream's module.
 BASELINE_INPUTS = ("requirements.txt", "fake_models.py", "openviking_environment.py", "suite_plugin.py",
                    "suite_runner.py")
 
 
 def baseline_file(name: str) -> Path:
     """The file that caches the suite's results on upstream's module."""
-    inputs = [sys.version, SUITES[name].patterns, *((HERE / file).read_text() for file in BASELINE_INPUTS)]
+    inputs = [sys.version, SUITES[name].patterns, inspect.getsource(settings_for),
+              *((HERE / file).read_text() for file in BASELINE_INPUTS)]
     digest = hashlib.sha256(json.dumps(inputs).encode()).hexdigest()
     return ROOT / "build" / "openviking-baseline" / f"{name}-{digest[:16]}.json"
 
 
-def settings_for(name: str, prefix: str, request) -> dict:
+def settings_for(name: str, module: str, request) -> dict:
+    """The suite's additions to ov.conf. `module` is "upstream" or "ours"."""
     if name != "s3":
         return {}
-    storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET, prefix)
+    endpoint = request.getfixturevalue("minio_for_upstream" if module == "upstream" else "minio")
+    storage = s3_storage(endpoint, KEY, SECRET, prefix=module)
     # Upstream's tests read the file themselves, so `path` has no default and `git` does not inherit from `storage`.
     storage["agfs"]["path"] = "workspace"
     return {"storage": storage, "git": {"enabled": True, "backend": "s3", "s3": storage["agfs"]["s3"]}}
