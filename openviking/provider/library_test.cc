@@ -2,7 +2,9 @@
 // provider are compared with those from Redis.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
+#include <unistd.h>
 
+#include <filesystem>
 #include <map>
 #include <random>
 #include <string>
@@ -325,6 +327,27 @@ TEST_F(OpenVikingLibrary, MatchesRedisOnRandomCalls) {
                               << "; before it: " << before;
     before = description;
   }
+}
+
+TEST(OpenVikingLibraryDisk, DoesNotServeValuesThatMissedADelete) {
+  const std::string parent = std::filesystem::temp_directory_path() / fmt::format("library-disk-{}", ::getpid());
+  const std::string disk = parent + "/disk";
+  std::filesystem::create_directories(disk);
+  const std::string parameters = fmt::format(
+      R"({{"embedded": {{"dram_bytes": "8MiB", "disk": {{"directories": ["{}"], "capacity_bytes": "64MiB",
+          "bucket_bytes": "1MiB", "min_free_bytes": 0, "admission": "all"}}}}}})",
+      disk);
+  EXPECT_EQ(Cache(parameters).set("k", "old"), "0");
+  EXPECT_EQ(Cache(parameters).get("k"), "=old") << "a clean restart is warm";
+
+  std::filesystem::rename(disk, parent + "/away");
+  EXPECT_EQ(Cache(parameters).set("k", "new"), "0");
+  std::filesystem::rename(parent + "/away", disk);
+  EXPECT_EQ(Cache(parameters).get("k"), "absent");
+
+  EXPECT_EQ(Cache(parameters).set("k", "newer"), "0");
+  EXPECT_EQ(Cache(parameters).get("k"), "=newer");
+  std::filesystem::remove_all(parent);
 }
 
 }  // namespace

@@ -1,10 +1,14 @@
 #include "openviking/provider/open_commands.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
+
+#include <filesystem>
 
 #include "openviking/provider/provider_commands.h"
 #include "openviking/provider/redis_commands.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/random.h"
 #include "ragfs/cache/recovery/state_dir.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
@@ -52,6 +56,23 @@ CacheConfig with_state_dir(CacheConfig cache) {
   return cache;
 }
 
+// Returns the previous run's key salt if the disks have seen every delete since then, and otherwise a new one, which
+// hides their contents. The incarnation alone is not enough: a disk keeps it while it is absent for a whole run.
+// The salt is stored as the target of a symbolic link, which cannot be partly written.
+std::string disk_key_salt(const std::string& incarnation, const StateDir& state_dir) {
+  const std::string new_salt = fmt::format("{}-{:016x}", incarnation, random_u64());
+  const Result<OwnedFd> directory = state_dir.open();
+  if (!directory) return new_salt;
+  const std::string link = state_dir.path() + "/key_salt";
+  std::error_code error;
+  const std::string previous = std::filesystem::read_symlink(link, error).string();
+  if (previous.starts_with(incarnation)) return previous;
+  std::filesystem::remove(link, error);
+  std::filesystem::create_symlink(new_salt, link, error);  // after a failure, the next start is cold
+  (void)::fsync(directory->get());
+  return new_salt;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child) {
@@ -74,9 +95,13 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
     auto disabled = std::make_shared<DisabledProvider>("a child of fork() cannot use its parent's in-process cache");
     return std::make_unique<ProviderCommands>(std::move(disabled), timeout_ms);
   }
-  auto provider = open_provider(with_state_dir(cache));
+  const CacheConfig settings = with_state_dir(cache);
+  auto provider = open_provider(settings);
   if (!provider) return std::unexpected(std::move(provider.error()));
-  return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms);
+  // Engines get no salt, because all processes that share one must use the same keys.
+  const bool has_disks = cache.provider == "embedded" && !cache.embedded.disk.directories.empty();
+  std::string salt = has_disks ? disk_key_salt((*provider)->incarnation(), StateDir(settings.state_dir)) : "";
+  return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms, std::move(salt));
 }
 
 }  // namespace ragfs::openviking

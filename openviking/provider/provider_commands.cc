@@ -22,12 +22,6 @@ constexpr int64_t kCloseTimeoutMs = 5'000;
 
 int64_t now_ms() { return Clock::system().wall_ns() / kNsPerMs; }
 
-// Hashes the name, so that every provider accepts the key regardless of its length and characters.
-CacheKey key_of(std::string_view name) {
-  const Hash128 hash = hash128(name);
-  return CacheKey(fmt::format("ov:{:016x}{:016x}", hash.high, hash.low), hash.low);
-}
-
 std::unexpected<Error> wrong_type_error() {
   return fail(ErrorCode::invalid_argument, "WRONGTYPE Operation against a key holding the wrong kind of value");
 }
@@ -47,6 +41,11 @@ void KeyLocks::unlock(uint64_t hash) {
   const MutexLock lock(stripe.mutex);
   std::erase(stripe.busy, hash);
   stripe.released.notify_all();
+}
+
+CacheKey ProviderCommands::key_of(std::string_view name) const {
+  const Hash128 hash = key_salt_.empty() ? hash128(name) : hash128(key_salt_ + std::string(name));
+  return CacheKey(fmt::format("ov:{:016x}{:016x}", hash.high, hash.low), hash.low);
 }
 
 Result<void> ProviderCommands::close() { return provider_->close(Deadline::in_ms(kCloseTimeoutMs)); }

@@ -8,6 +8,7 @@
 
 #include <array>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "openviking/provider/commands.h"
@@ -47,8 +48,9 @@ class KeyLocks {
 
 class ProviderCommands final : public Commands {
  public:
-  ProviderCommands(std::shared_ptr<CacheProvider> provider, int64_t timeout_ms)
-      : provider_(std::move(provider)), timeout_ms_(timeout_ms) {}
+  // Values that were stored with another `key_salt` are absent.
+  ProviderCommands(std::shared_ptr<CacheProvider> provider, int64_t timeout_ms, std::string key_salt = "")
+      : provider_(std::move(provider)), timeout_ms_(timeout_ms), key_salt_(std::move(key_salt)) {}
 
   Result<void> ping() override { return provider_->health(deadline()); }
   Result<void> close() override;
@@ -66,6 +68,8 @@ class ProviderCommands final : public Commands {
     Bytes value;
   };
   Deadline deadline() const { return Deadline::in_ms(timeout_ms_); }
+  // Hashes the name, so that every provider accepts the key regardless of its length and characters.
+  CacheKey key_of(std::string_view name) const;
   // Returns nothing if the value is missing or has expired.
   static Result<std::optional<Stored>> decode(GetResult found);
   Result<std::optional<Stored>> load(const CacheKey& key) { return decode(provider_->get(key, deadline())); }
@@ -78,6 +82,7 @@ class ProviderCommands final : public Commands {
 
   const std::shared_ptr<CacheProvider> provider_;
   const int64_t timeout_ms_;
+  const std::string key_salt_;
   KeyLocks key_locks_;
 };
 
