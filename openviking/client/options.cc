@@ -245,9 +245,15 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
   return {};
 }
 
+std::string unquoted_text(const Json& value) { return value.is_string() ? value.get<std::string>() : value.dump(); }
+
 ClientResult<void> parse_ov_conf_encryption(const Json& file, const std::string& path, Options& options) {
   // OpenViking fetches the key from its provider and passes it to the constructor.
-  if (options.keys != nullptr || file.value("/encryption/enabled"_json_pointer, Json()) != Json(true)) return {};
+  if (options.keys != nullptr) return {};
+  const Json enabled = file.value("/encryption/enabled"_json_pointer, Json());
+  const std::optional<bool> encrypts = enabled.is_null() ? false : parse_ov_boolean(unquoted_text(enabled));
+  if (!encrypts) return bad_config("Invalid encryption config: encryption.enabled must be true or false");
+  if (!*encrypts) return {};
   const std::string provider = file.value("/encryption/provider"_json_pointer, "local");
   if (provider != "local") {
     return bad_config(
@@ -323,7 +329,7 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   warn_about_ov_conf(file, agfs, path, options);
   // Otherwise only the first worker process could write.
   const Json workers = file.value("/server/workers"_json_pointer, Json());
-  options.config.cache.shared = workers.is_number() && workers > 1;
+  options.config.cache.shared = has_several_workers(unquoted_text(workers));
   const bool has_cache = file.contains("cache") || config.contains("cache");
   if (!config.contains("pathlock") && agfs.contains("pathlock")) {
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
@@ -394,8 +400,7 @@ void warn_about_cache(Options& options) {
 
 }  // namespace
 
-ClientResult<Options> parse_options(const std::string& config_path, const Json& config,
-                                    const Json& git_section) {
+ClientResult<Options> parse_options(const std::string& config_path, const Json& config, const Json& git_section) {
   Options options;
   const bool has_config = config.is_object();
   if (has_config || !config_path.empty()) {

@@ -134,6 +134,13 @@ class Translator {
     return "";
   }
 
+  // Reports an error and returns false if the value is not a boolean for OpenViking.
+  bool read_boolean(const Node& node, const std::string& field) {
+    const std::optional<bool> value = parse_ov_boolean(node.text);
+    if (!value) error(node, field, fmt::format("{} is not allowed; true or false is expected", node.describe()));
+    return value.value_or(false);
+  }
+
   Node translate_mount(const Node* storage) {
     Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
     put(out, "path", scalar("/local", out.line, ""));
@@ -175,7 +182,10 @@ class Translator {
         put(out, "access_key_id", std::move(value));
         put(out, "secret_access_key_env", scalar("AWS_SECRET_ACCESS_KEY", entry.line, "storage.agfs.s3.secret_key"));
       } else if (entry.key == "use_ssl") {
-        put(out, "disable_ssl", scalar(value.text == "true" ? "false" : "true", entry.line, origin));
+        put(out, "disable_ssl", scalar(read_boolean(value, origin) ? "false" : "true", entry.line, origin));
+      } else if (entry.key == "use_path_style" || entry.key == "disable_batch_delete" ||
+                 entry.key == "auto_detect_content_type") {
+        put(out, entry.key, scalar(read_boolean(value, origin) ? "true" : "false", entry.line, origin));
       } else {
         put(out, entry.key, std::move(value));
       }
@@ -208,7 +218,9 @@ class Translator {
     if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
     if (enabled) add_provider(out);
     const Node* workers = find_non_null(root_.find("server"), "workers");
-    if (workers != nullptr && workers->text != "1") put(out, "shared", scalar("true", workers->line, "server.workers"));
+    if (workers != nullptr && has_several_workers(workers->text)) {
+      put(out, "shared", scalar("true", workers->line, "server.workers"));
+    }
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
       if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
           !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {
@@ -294,8 +306,8 @@ class Translator {
   Node translate_encryption() {
     const Node* source = root_.find("encryption");
     Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* enabled = find_key(source, "enabled");
-    if (enabled == nullptr || enabled->text != "true") return out;
+    const Node* enabled = find_non_null(source, "enabled");
+    if (enabled == nullptr || !read_boolean(*enabled, "encryption.enabled")) return out;
     const std::string provider =
         read_choice(source->find("provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
     if (provider != "local") return out;  // add_ov_conf_secrets() sets the key service
@@ -399,6 +411,20 @@ std::string expand_variables(std::string_view text) {
   return out += text;
 }
 
+std::optional<bool> parse_ov_boolean(std::string_view text) {
+  std::string word(text);
+  for (char& c : word) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  for (const char* yes : {"true", "1", "1.0", "yes", "on", "t", "y"}) {
+    if (word == yes) return true;
+  }
+  for (const char* no : {"false", "0", "0.0", "no", "off", "f", "n"}) {
+    if (word == no) return false;
+  }
+  return std::nullopt;
+}
+
+bool has_several_workers(const std::string& text) { return std::strtod(text.c_str(), nullptr) > 1; }
+
 Node translate_ov_conf(const Node& root, ParseReport& report) { return Translator(root, report).run(); }
 
 void add_ov_conf_secrets(std::string_view text, Config& config) {
@@ -422,7 +448,9 @@ void add_ov_conf_secrets(std::string_view text, Config& config) {
     config.cache.dynamic.given_params = params.dump();
   }
   const std::string key_provider = text_at("/encryption/provider");
-  if (value_at("/encryption/enabled") == true && key_provider != "local") config.encryption.key_service = key_provider;
+  const nlohmann::json enabled = value_at("/encryption/enabled");
+  const bool encrypts = parse_ov_boolean(enabled.is_string() ? enabled.get<std::string>() : enabled.dump()) == true;
+  if (encrypts && key_provider != "local") config.encryption.key_service = key_provider;
 }
 
 std::vector<std::string> normalize_bypass_prefixes(const std::vector<std::string>& prefixes) {

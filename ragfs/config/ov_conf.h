@@ -6,6 +6,7 @@
 // Thread safety: may be called from any thread.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,6 +22,13 @@ inline constexpr int64_t kOpenVikingTtlSeconds = 3600;
 
 // Replaces $NAME and ${NAME} with the environment variable, as OpenViking does. Unset variables stay unchanged.
 std::string expand_variables(std::string_view text);
+
+// Converts the text of a JSON boolean, number or string to a boolean as OpenViking (pydantic) does: 1, "yes" and "on"
+// are also true. Returns nothing if OpenViking rejects the value.
+std::optional<bool> parse_ov_boolean(std::string_view text);
+
+// Returns whether server.workers, given as the text of a JSON number or string, is above 1.
+bool has_several_workers(const std::string& text);
 
 // Adds errors and warnings to `report`. After an error, the result contains only the parts that could be translated.
 Node translate_ov_conf(const Node& root, ParseReport& report);

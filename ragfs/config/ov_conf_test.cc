@@ -108,6 +108,27 @@ TEST(OvConf, TranslatesS3Backend) {
   EXPECT_NE(config->warnings[0].find("pathlock.provider: is not set"), std::string::npos);
 }
 
+TEST(OvConf, ReadsBooleansAsOpenVikingDoes) {
+  const auto parse = [](const std::string& value) {
+    return parse_config(R"({"encryption": {"provider": "vault", "enabled": )" + value +
+                            R"(}, "storage": {"agfs": {"backend": "s3", "s3": {"bucket": "b", "endpoint": "h:9000",
+                            "use_ssl": )" +
+                            value + R"(, "use_path_style": )" + value + "}}}}",
+                        "ov.conf");
+  };
+  for (const auto& [value, expected] :
+       {std::pair("1", true), {R"("True")", true}, {R"("yes")", true}, {"0", false}, {R"("off")", false}}) {
+    const auto config = parse(value);
+    ASSERT_TRUE(config) << config.error().message;
+    EXPECT_EQ(config->mounts[0].s3.disable_ssl, !expected) << value;
+    EXPECT_EQ(config->mounts[0].s3.use_path_style, expected) << value;
+    EXPECT_EQ(config->encryption.key_service, expected ? "vault" : "") << value;
+  }
+  const auto invalid = parse(R"("maybe")");
+  ASSERT_FALSE(invalid);
+  EXPECT_TRUE(invalid.error().message.contains("use_ssl") && invalid.error().message.contains("encryption.enabled"));
+}
+
 TEST(OvConf, LockProviderIsUsed) {
   const auto files = parse_config(
       R"({"storage": {"agfs": {"pathlock": {"provider": "filesystem", "lock_expire_secs": 5}}}})", "ov.conf");
