@@ -4,9 +4,11 @@ import contextlib
 import errno
 import os
 import stat
+import struct
 
 import pytest
 
+import sandbox
 from deployed import (GUARD_FILE, PERMISSION_DENIED, errors, give_to_nobody, python_calls, ragfs, read_files, server,
                       succeeds, write_files)
 from support import run
@@ -20,6 +22,16 @@ FILES = {"f": "one", ".hidden": "two", "sub/deep/g": "three"}
 def mounted(kind: str, options: str, directory):
     directory.mkdir(parents=True, exist_ok=True)
     run(["mount", "-t", kind, "-o", options, kind, directory])
+    try:
+        yield directory
+    finally:
+        run(["umount", "--lazy", directory])
+
+
+@contextlib.contextmanager
+def bound(directory):
+    """Makes `directory` a second mount of its own device."""
+    run(["mount", "--bind", directory, directory])
     try:
         yield directory
     finally:
@@ -100,6 +112,29 @@ def test_files_and_directories_move_to_another_mount(tmp_path):
         assert describe(volume / "b") == expected and not (tmp_path / "a").exists()
         succeeds("--root", tmp_path, "mv", "/volume/b/f", "/f")
         assert describe(tmp_path)["f"] == expected["f"] and not (volume / "b/f").exists()
+
+
+def test_a_move_between_bind_mounts_is_checked_first(tmp_path):
+    write_files(tmp_path, {"a/f": "one", "b/inner/g": "two", "volume/other": "three"})
+    os.mkfifo(tmp_path / "a/fifo")
+    with bound(tmp_path / "volume") as volume, bound(tmp_path / "b/inner"):
+        assert "is not a regular file" in ragfs("--root", tmp_path, "mv", "/a", "/volume/a").stderr
+        assert "is a mount point" in ragfs("--root", tmp_path, "mv", "/b", "/volume/b").stderr
+        assert os.listdir(volume) == ["other"]
+
+
+def test_the_acl_of_another_users_file_moves_with_it(tmp_path):
+    name, no_id = "system.posix_acl_access", 0xffffffff
+    # user::rw-, user:nobody:r--, group::---, mask::r--, other::---
+    entries = [(1, 6, no_id), (2, 4, sandbox.NOBODY), (4, 0, no_id), (16, 4, no_id), (32, 0, no_id)]
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
+    write_files(tmp_path, {"f": "one", "volume/other": "two"})
+    give_to_nobody(tmp_path)
+    os.chown(tmp_path / "f", 0, sandbox.NOBODY)
+    os.setxattr(tmp_path / "f", name, acl)
+    with bound(tmp_path / "volume") as volume:
+        succeeds("--root", tmp_path, "mv", "/f", "/volume/f", restrictions=["nobody"])
+        assert os.getxattr(volume / "f", name) == acl
 
 
 @pytest.mark.parametrize("interface", ["cli", "python"])

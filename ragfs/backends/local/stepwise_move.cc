@@ -1,6 +1,8 @@
 #include "ragfs/backends/local/stepwise_move.h"
 
 #include <fmt/format.h>
+#include <linux/limits.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <climits>
@@ -22,6 +24,29 @@ std::string move_marker_name(PathView from) { return TempNames::fixed(hash64(fro
 int copy_times(PosixFiles& files, const struct stat& status, int fd) {
   const struct timespec times[2] = {status.st_atim, status.st_mtim};
   return retry_interrupted([&] { return files.futimens(fd, times); });
+}
+
+// Tells apart bind mounts of one device. Returns 0 if the kernel does not report it (before Linux 5.8).
+uint64_t mount_id_of(int fd) {
+  struct statx status = {};
+  const bool known =
+      ::statx(fd, "", AT_EMPTY_PATH, STATX_MNT_ID, &status) == 0 && (status.stx_mask & STATX_MNT_ID) != 0;
+  return known ? status.stx_mnt_id : 0;
+}
+
+// Gives `fd` the ACL of `source`, or none if that has none. With `same_group` false, the ACL's entry for the owning
+// group would apply to other users, so an ACL is not copied. Returns whether the ACLs are now equal.
+bool copy_acl(PosixFiles& files, const NamedEntry& source, int fd, bool same_group) {
+  constexpr const char* kName = "system.posix_acl_access";
+  const auto has_none = [](ssize_t result) { return result == -ENODATA || result == -EOPNOTSUPP || result == -ENOSYS; };
+  const OwnedFd from = open_entry(files, source, O_RDONLY);
+  if (!from) return false;
+  std::string acl(XATTR_SIZE_MAX, '\0');
+  const ssize_t size = files.fgetxattr(from.get(), kName, acl.data(), acl.size());
+  if (size >= 0) return same_group && files.fsetxattr(fd, kName, acl.data(), static_cast<size_t>(size)) == 0;
+  if (!has_none(size)) return false;
+  // `fd` may have inherited one from its directory.
+  return has_none(files.fgetxattr(fd, kName, acl.data(), acl.size())) || files.fremovexattr(fd, kName) == 0;
 }
 
 }  // namespace
@@ -58,6 +83,7 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
   int result = stat_fd(files_, source.dir_fd, source_dir);
   if (result == 0) result = stat_fd(files_, target.dir_fd, target_dir);
   if (result < 0) return fail_errno(result, from_);
+  crosses_mounts_ = source_dir.st_dev != target_dir.st_dev || mount_id_of(source.dir_fd) != mount_id_of(target.dir_fd);
   if (auto allowed = check_target(target); !allowed) return allowed;
   if (auto allowed = check_source(source, from_, source_dir.st_dev, target_dir); !allowed) return allowed;
   result = move_directory(source, status, target, /*is_top=*/true);
@@ -90,7 +116,7 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (result == -ENOENT || (result == 0 && S_ISLNK(status.st_mode))) return {};
   if (result < 0) return fail_errno(result, path);
   if (!S_ISDIR(status.st_mode)) {
-    if (device == target_dir.st_dev) return {};  // it will be renamed
+    if (!crosses_mounts_) return {};  // it will be renamed
     if (!S_ISREG(status.st_mode)) return reject("is not a regular file");
     result = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
     return result < 0 ? fail_errno(result, path) : Result<void>();
@@ -99,6 +125,7 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject("contains the target");
   if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject("is nested too deeply");
   const OwnedFd dir = open_subdirectory(files_, source.dir_fd, source.name.c_str());
+  if (dir && mount_id_of(dir.get()) != mount_id_of(source.dir_fd)) return reject("is a mount point");
   std::vector<std::string> names;
   result = dir ? list_names(dir.get(), names) : dir.get();
   if (result == 0 && !names.empty()) result = files_.faccessat(dir.get(), ".", W_OK | X_OK, AT_EACCESS);
@@ -221,9 +248,12 @@ int StepwiseMove::copy_symlink(const NamedEntry& source, const struct stat& stat
 int StepwiseMove::copy_attributes(const NamedEntry& source, const struct stat& status, int fd) const {
   mode_t mode = S_ISDIR(status.st_mode) ? status.st_mode & kPermissionBits : mode_after_write(status.st_mode);
   const Target original{.entry = entry_in(source.dir_fd, source.name), .exists = true, .status = status};
-  if (copy_metadata(files_, original, fd) < 0 && files_.fchown(fd, status.st_uid, status.st_gid) < 0 &&
-      files_.fchown(fd, static_cast<uid_t>(-1), status.st_gid) < 0) {
-    mode = (mode & ~S_IRWXG) | (mode & S_IRWXO) << 3;  // the new group gets no more than all other users
+  if (copy_metadata(files_, original, fd) < 0) {
+    const bool same_group = files_.fchown(fd, status.st_uid, status.st_gid) == 0 ||
+                            files_.fchown(fd, static_cast<uid_t>(-1), status.st_gid) == 0;
+    if (!same_group) mode = (mode & ~S_IRWXG) | (mode & S_IRWXO) << 3;  // no more than all other users get
+    // Without the ACL, the mode could admit users whom the ACL denied.
+    if (!copy_acl(files_, source, fd, same_group)) mode &= ~(S_IRWXG | S_IRWXO);
   }
   const int result = retry_interrupted([&] { return files_.fchmod(fd, mode); });
   return result == -EPERM ? 0 : result;

@@ -54,7 +54,8 @@ class StepwiseMove {
   const PathView from_;
   const PathView to_;
   const std::string marker_name_;
-  std::string current_name_;  // of the entry that is being moved, for error messages
+  bool crosses_mounts_ = false;  // files must be copied
+  std::string current_name_;     // of the entry that is being moved, for error messages
 };
 
 }  // namespace ragfs
