@@ -84,6 +84,21 @@ bool check_backends(const Config& config, std::vector<Finding>& findings) {
   return findings.size() == before;
 }
 
+// A drained disk is out of service on purpose, and a locked one belongs to a running server.
+bool has_failed(const ProviderDisk& disk) {
+  using enum ProviderDisk::State;
+  if (disk.state == absent) return !disk.reason.contains("in use by another process");
+  return disk.state == fenced || disk.state == suspended;
+}
+
+void check_disks(const Instance& instance, std::vector<Finding>& findings) {
+  for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
+    if (!has_failed(disk)) continue;
+    findings.push_back({"cache disk " + disk.directory, fmt::format("is {}", disk.state_name()),
+                        "mount or replace the disk, or remove it from the configuration", ExitCode::cache});
+  }
+}
+
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
@@ -96,6 +111,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const std::string& warning : instance.provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
     findings.push_back({"cache provider", "warning: " + warning});
   }
+  check_disks(instance, findings);
 }
 
 Finding check_module() {

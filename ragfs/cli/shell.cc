@@ -1,4 +1,6 @@
 // The `shell` command: runs many commands in one process, so that they share its cache.
+#include <unistd.h>
+
 #include <iostream>
 #include <string>
 
@@ -75,7 +77,7 @@ ExitCode run_shell(Session& session) {
   if (session.in_shell()) return console.report("shell", ErrorCode::invalid_argument, "`shell` cannot be nested");
   if (auto instance = session.instance(); !instance) return console.report("shell", instance.error());
   session.set_in_shell();
-  const bool prompt = console.out_is_terminal() && !console.json();
+  const bool prompt = ::isatty(STDIN_FILENO) != 0 && console.out_is_terminal() && !console.json();
   if (prompt) console.err("enter commands without the leading `ragfs`; `help` lists them and `exit` quits\n");
   ExitCode code = ExitCode::ok;
   std::string line;

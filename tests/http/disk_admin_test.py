@@ -134,6 +134,18 @@ def test_unmounted_disk_is_not_replaced_by_the_file_system_below(subdirectory):
             assert server.must("attach", directory)["state"] == "serving"
 
 
+def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
+    disk, config = tmp_path / "disk", tmp_path / "ragfs.yaml"
+    cache = {"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}}
+    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "memfs"}], "cache": cache}}))
+    missing = ragfs("-c", config, "doctor")
+    assert missing.returncode == CACHE and f"FAIL  cache disk {disk}: is absent" in missing.stdout, missing.stdout
+    disk.mkdir()
+    with DiskServer(disk):
+        in_use = ragfs("-c", config, "doctor")
+    assert in_use.returncode == 0 and "in use by another process" in in_use.stdout, in_use.stdout
+
+
 # Creates and closes a cache through the C interface of the provider library. Arguments: the library, its parameters.
 OPEN_LIBRARY = """
 import sys

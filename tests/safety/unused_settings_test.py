@@ -179,6 +179,15 @@ def test_script_fails_if_an_earlier_command_failed(tmp_path):
     assert ragfs("--root", tmp_path, "shell", stdin="mv /missing /b\nls\n").returncode == 1
 
 
+def test_script_fails_even_if_its_output_is_a_terminal(tmp_path):
+    controller, terminal = os.openpty()
+    with open(controller, "rb"), open(terminal, "wb") as output:
+        result = subprocess.run([BUILD / "ragfs", "--root", tmp_path, "shell"], input="cat /missing\nls /\n", text=True,
+                                stdout=output, stderr=subprocess.PIPE, env={**os.environ, "TERM": "xterm"},
+                                timeout=120, check=False)
+    assert result.returncode == 1 and "ragfs> " not in result.stderr
+
+
 def test_grep_reports_unreadable_paths(tmp_path):
     (tmp_path / "closed").mkdir(0)
     for name, mode in (("open", 0o600), ("secret", 0)):
