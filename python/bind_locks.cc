@@ -68,7 +68,7 @@ LockTargets batch_of(py::handle batch) {
     throw_type_error("argument 'requests': object cannot be cast as 'Sequence'");
   }
   LockTargets targets;
-  for (const py::handle item : py::reinterpret_borrow<py::sequence>(batch)) {
+  for (const py::object item : py::reinterpret_borrow<py::sequence>(batch)) {
     if (!PyDict_Check(item.ptr())) throw_error({"ValueError", "pathlock request must be a dict"});
     const auto request = py::reinterpret_borrow<py::dict>(item);
     const auto text = [&](const char* key) {

@@ -42,7 +42,7 @@ std::unique_ptr<openviking::PrivacyMatcher> make_matcher(py::handle references, 
     }
     if (!PySequence_Check(names.ptr())) throw_cast_error(names, kArgument, "Sequence");
     std::vector<std::string>& secret_references = out[std::string(text_of(secret, kArgument))];
-    for (const py::handle name : py::reinterpret_borrow<py::sequence>(names)) {
+    for (const py::object name : py::reinterpret_borrow<py::sequence>(names)) {
       secret_references.emplace_back(text_of(name, kArgument));
     }
   }

@@ -150,7 +150,7 @@ double seconds_of(py::handle object, const char* argument) {
 std::vector<std::string> texts_of(py::handle object, const char* argument) {
   if (PyUnicode_Check(object.ptr()) || !is_sequence(object)) throw_cast_error(object, argument, "Sequence");
   std::vector<std::string> texts;
-  for (const py::handle item : py::reinterpret_borrow<py::sequence>(object)) {
+  for (const py::object item : py::reinterpret_borrow<py::sequence>(object)) {
     texts.emplace_back(text_of(item, argument));
   }
   return texts;
@@ -199,6 +199,11 @@ nlohmann::json config_of(py::handle object) {
   }
   if (PyByteArray_Check(object.ptr()))
     return config_of(py::reinterpret_steal<py::object>(PyBytes_FromObject(object.ptr())));
+  // Raises RecursionError for a container that contains itself.
+  if (Py_EnterRecursiveCall(" in config") != 0) throw py::error_already_set();
+  struct LeaveCall {
+    ~LeaveCall() { Py_LeaveRecursiveCall(); }
+  } const leave_call;
   if (PyDict_Check(object.ptr())) {
     Json out = Json::object();
     PyObject* key = nullptr;
@@ -210,7 +215,7 @@ nlohmann::json config_of(py::handle object) {
   }
   if (PyList_Check(object.ptr()) || PyTuple_Check(object.ptr())) {
     Json out = Json::array();
-    for (const py::handle item : py::reinterpret_borrow<py::sequence>(object)) out.push_back(config_of(item));
+    for (const py::object item : py::reinterpret_borrow<py::sequence>(object)) out.push_back(config_of(item));
     return out;
   }
   return std::string(py::str(object));
@@ -244,7 +249,7 @@ WriteData::WriteData(py::handle data) {
     return;
   }
   if (!is_sequence(data)) throw_cast_error(data, "data", "Sequence");
-  for (const py::handle item : py::reinterpret_borrow<py::sequence>(data)) {
+  for (const py::object item : py::reinterpret_borrow<py::sequence>(data)) {
     storage_.push_back(static_cast<char>(bounded_number_of(item, "data", UINT8_MAX)));
   }
   view_ = storage_;

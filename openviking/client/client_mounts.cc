@@ -159,7 +159,18 @@ ClientResult<std::vector<MountOperations>> ClientMounts::stats(const std::option
 
 ClientResult<void> ClientMounts::invalidate(std::string_view path) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) return resolved;
+  if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) {
+    // A path above the mounts, such as "/", stands for all mounts below it.
+    const Result<Path> above = Path::parse(trim_path(path));
+    if (!above || has_dot_dot(path) || instance_.table().mount_of(*above)) return resolved;
+    bool found = above->view().is_root();
+    for (const Mount& mount : instance_.table().mounts()) {
+      if (!mount.path.view().is_within(*above)) continue;
+      if (auto done = invalidate(mount.path.text()); !done) return done;
+      found = true;
+    }
+    return found ? ClientResult<void>() : resolved;
+  }
   // Invalidate even if this client's cache is off: another client in the process may cache the same files.
   CacheLayer* const cache = instance_.cache();
   if (cache == nullptr) return {};  // only control backends are mounted

@@ -116,6 +116,15 @@ TEST(ClientLocks, RemoveKeepsConcurrentlyCreatedFile) {
   writer.reset();
 }
 
+TEST(ClientMounts, QueueDatabasePathMustBeText) {
+  const std::unique_ptr<Client> client = open_client(false);
+  for (const nlohmann::json& path : {nlohmann::json("None"), nlohmann::json(5), nlohmann::json(true)}) {
+    const auto mounted = client->mounts().mount("queuefs", "/queue", {{"backend", "sqlite"}, {"db_path", path}});
+    ASSERT_FALSE(mounted) << path;
+    EXPECT_TRUE(mounted.error().message.contains("db_path is required")) << mounted.error().message;
+  }
+}
+
 // Regression test: very long times, used to mean "never", overflowed the nanosecond clock.
 TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
   const nlohmann::json config = {{"service_name", "s"},

@@ -63,7 +63,7 @@ Result<void> parse_queuefs(const Json& parameters, QueueSection& queue) {
     return fail(ErrorCode::config, "queuefs backend=cache requires a configured CacheRuntime provider");
   }
   if (backend == "sqlite" || backend == "sqlite3") {
-    queue.db_path = parameters.value("db_path", "");
+    read_text(parameters, "db_path", queue.db_path);
     if (queue.db_path.empty()) {
       return fail(ErrorCode::config, "queuefs db_path is required when backend=sqlite or backend=sqlite3");
     }

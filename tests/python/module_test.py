@@ -122,6 +122,33 @@ print("done")
 """
 
 
+UNUSUAL_CONTAINERS = """
+import ragfs_python
+
+class Paths:
+    def __len__(self):
+        return 2
+    def __getitem__(self, index):
+        return "/m/" + "ab"[index] * 20  # a new object that only the caller references
+
+client = ragfs_python.RAGFSBindingClient()
+client.mount("memfs", "/m", {})
+for path in Paths():
+    client.write(path, path.encode())
+assert client.read_many(Paths()) == client.read_many(list(Paths()))
+cycle = {}
+cycle["cache"] = cycle
+try:
+    ragfs_python.RAGFSBindingClient(config=cycle)
+except RecursionError:
+    print("done")
+"""
+
+
+def test_lazy_sequences_and_cyclic_configurations_are_safe():
+    assert run_python("-c", UNUSUAL_CONTAINERS, PYTHONMALLOC="debug") == "done"
+
+
 def test_rejects_unusable_provider_libraries():
     assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libragfs_openviking.so") == "done"
 

@@ -121,6 +121,9 @@ def j_external_change(root: Path) -> None:
     assert s.client.read("/local/f", ctx={"bypass_cache": "true"}) == b"changed"
     s.client.cache_invalidate("/local/f")
     assert s.read_twice("/local/f") == b"changed" and s.client.stat("/local/f")["size"] == 7
+    (root / "local" / "f").write_bytes(b"changed again")
+    s.client.cache_invalidate()  # "/" is not a mount
+    assert s.read_twice("/local/f") == b"changed again"
 
 
 def l_overwrite_fails_half_way(root: Path) -> None:
