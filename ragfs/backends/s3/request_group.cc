@@ -103,8 +103,11 @@ bool has_backslash(const S3Request& request) {
 // A server may ignore the Range header and send the whole object.
 void apply_ignored_range(const S3Request& request, S3Response& response) {
   if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
+  // Some servers apply the range, but respond with 200 instead of 206.
+  const bool starts_at_offset =
+      response.http.header("content-range").starts_with(fmt::format("bytes {}-", request.range_offset));
   std::string& body = response.http.body;
-  body.erase(0, request.range_offset);
+  if (!starts_at_offset) body.erase(0, request.range_offset);
   if (request.range_bytes != 0 && request.range_bytes < body.size()) body.resize(request.range_bytes);
 }
 
