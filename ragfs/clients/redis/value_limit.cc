@@ -30,7 +30,8 @@ constexpr std::array<LimitSetting, 4> kLimitSettings = {{
 // Sends a SET with an invalid option, which the server reads completely and then rejects. Errors: unavailable if the
 // command was not read completely; would_block if the time did not suffice.
 Result<void> probe_value_size(NodePool& pool, std::string_view key, size_t bytes, Deadline deadline) {
-  std::string command = encode_command({"SET", key, "", "SIZEPROBE"});
+  // Not `key` itself, which may hold a queue: a server that ignores unknown options would overwrite it.
+  std::string command = encode_command({"SET", fmt::format("{}:size-probe", key), "", "SIZEPROBE"});
   fill_empty_argument(command, {std::string(bytes, ' ')});
   Result<RespValue> result = pool.run_isolated(command, deadline);
   // The extra connection and transfer can take too long although the server is healthy.
