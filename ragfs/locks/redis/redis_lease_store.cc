@@ -293,7 +293,10 @@ void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
     const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
     if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    (void)forget_release(pending.path, pending.owner);
+    // A later entry stays, because its token may have been younger than the minimum age.
+    std::erase_if(pending_releases_, [&](const PendingRelease& other) {
+      return other.path == pending.path && other.owner == pending.owner && other.since_ns <= pending.since_ns;
+    });
   }
 }
 
