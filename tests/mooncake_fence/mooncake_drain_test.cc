@@ -1,4 +1,8 @@
 // Tests that an operator can drain, replace and attach the SSD of a Mooncake segment owner.
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
 #include <fstream>
 
 #include "tests/mooncake_fence/mooncake_fence_fixture.h"
@@ -32,6 +36,12 @@ TEST_F(MooncakeDiskReplacement, DrainsAndAttaches) {
 
   ASSERT_TRUE(disk_->mount());
   std::ofstream(directory + "/notes.meta") << "not a bucket";
+  const int hung_probe = ::open(directory.c_str(), O_RDONLY | O_CLOEXEC);
+  ASSERT_EQ(::flock(hung_probe, LOCK_EX), 0);
+  EXPECT_FALSE(owner_->attach_disk(directory, Deadline::in_ms(200)));
+  EXPECT_EQ(state(), State::drained) << "no attach without a probe";
+  ::close(hung_probe);
+
   const int64_t start_ns = Clock::system().monotonic_ns();
   const Result<void> attached = owner_->attach_disk(directory, soon());
   ASSERT_TRUE(attached) << attached.error().text();

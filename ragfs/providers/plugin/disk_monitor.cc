@@ -28,7 +28,8 @@ constexpr int64_t kMinCheckIntervalMs = 5;
 class DiskMonitor::Directory {
  public:
   explicit Directory(DiskMonitor& monitor)
-      : path_(monitor.config_.directory),
+      : monitor_(monitor),
+        path_(monitor.config_.directory),
         fence_(files_, {.directory = path_,
                         .log = monitor.config_.log,
                         .on_fence = [this, &monitor] { monitor.fail_with(fence_.reason()); }}),
@@ -38,7 +39,8 @@ class DiskMonitor::Directory {
     int result = io_.open_directory(path_);
     if (result == 0) result = io_.open(".", O_RDONLY | O_DIRECTORY, lock_fd_);
     if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
-    if (result == 0) result = probe();
+    // An attach must not skip the probe: the lock's holder may be an earlier monitor whose probe hangs.
+    if (result == 0) result = probe(/*wait_for_lock=*/attach);
     if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the engine evicts
     if (result == 0 && attach) result = delete_old_files();
     if (result == 0) return {};
@@ -62,7 +64,7 @@ class DiskMonitor::Directory {
     if (error != 0) fence_.report(DiskOp::stat, error, path_);
     if (fence_.fenced() || !(requested ? next_early_probe_ : next_probe_).expired()) return;
     // DiskIo reports each error to the fence. These two cases are the ones that its fstat() may not show.
-    const int result = probe();
+    const int result = probe(/*wait_for_lock=*/false);
     if (result == -EBADMSG) {
       fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
     } else if (errno_class(-result) == ErrnoClass::check) {
@@ -79,9 +81,9 @@ class DiskMonitor::Directory {
 
  private:
   // Returns 0 or a negated errno.
-  int probe() {
+  int probe(bool wait_for_lock) {
     // Another process with the same configuration, such as `ragfs doctor`, would overwrite the probe's file.
-    if (::flock(lock_fd_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return 0;
+    if (::flock(lock_fd_.get(), LOCK_EX | (wait_for_lock ? 0 : LOCK_NB)) != 0 && errno == EWOULDBLOCK) return 0;
     const int result = probe_disk(io_, /*direct_io=*/true);
     ::flock(lock_fd_.get(), LOCK_UN);
     next_probe_ = Deadline::in_ms(kDiskProbeIntervalMs);
@@ -97,11 +99,18 @@ class DiskMonitor::Directory {
       const size_t dot = name.find_first_not_of("0123456789");  // a bucket is ID.bucket and ID.meta
       const std::string suffix = dot == 0 || dot == std::string::npos ? "" : name.substr(dot);
       if (suffix != ".bucket" && suffix != ".meta" && name != DiskTierConfig::kDrainName) continue;
+      if (stopping()) return -ECANCELED;  // this attach has timed out, and a later one may be using the directory
       if (const int deleted = io_.unlink(name); deleted < 0 && deleted != -ENOENT) return deleted;
     }
     return 0;
   }
 
+  bool stopping() const {
+    const MutexLock lock(monitor_.mutex_);
+    return monitor_.stopping_;
+  }
+
+  DiskMonitor& monitor_;
   const std::string path_;
   PosixFiles& files_ = PosixFiles::system();
   HangWatch hang_watch_;  // required by DiskIo; the monitor times whole checks instead
