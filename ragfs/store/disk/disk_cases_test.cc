@@ -223,6 +223,7 @@ TEST_F(CaseE01, ReadsInFlightDuringAFenceAreMisses) {
   DiskTierConfig options = config();
   options.read_threads = 100;
   options.direct_io = false;
+  options.clock = &clock_;  // so that threads that start late do not find the disk stalled
   ASSERT_TRUE(start(options).has_value());
   const auto all = objects("k", 100);
   ASSERT_TRUE(write(all));

@@ -73,16 +73,17 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
   return DiskTier::open(config_.disk, std::move(events), files, index_);
 }
 
-// The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive until it exits.
+// The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive while it uses it.
 Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                                  Deadline deadline) {
   const auto state = std::make_shared<OpenState>();
-  std::thread([state, self = std::move(self), &files] {
+  std::thread([state, self = std::move(self), &files]() mutable {
     auto opened = self->open_disk(files);
     if (!opened) self->released_.set();
     {
       const MutexLock lock(state->mutex);
       if (!state->abandoned) {
+        self.reset();  // the caller has a reference; this one could keep the directory locked after close()
         state->opened = std::move(opened);
         state->changed.notify_all();
         return;

@@ -229,6 +229,8 @@ TEST_F(DiskReplacement, NoStaleReadWhileDisksAreDrainedAndAttached) {
       ASSERT_TRUE(!found || found == latest[number]) << key;
       latest[number] = step % 5 == 0 ? std::nullopt : std::optional(std::to_string(step));
       latest[number] ? put(key, *latest[number]) : erase(key);
+      // On a slow disk, every object would otherwise be replaced before it is written.
+      if (step % 500 == 499) (void)tier_->flush(Deadline::in_ms(1'000));
     }
   });
   for (int round = 0; round < 5; ++round) {
