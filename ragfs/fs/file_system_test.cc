@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cerrno>
 #include <string>
 #include <thread>
 #include <vector>
@@ -353,6 +354,25 @@ TEST(Grep, IgnoreFilesFollowGit) {
                           return true;
                         }));
   EXPECT_THAT(files, ElementsAre("d/back.tmp", "d/build", "d/e/top", "keep.log"));
+}
+
+TEST(Grep, SkipsAForbiddenFileButFailsIfTheCredentialsAreRejected) {
+  FakeFileSystem fs;
+  fs.put("/f", "needle\n");
+  Error denial{ErrorCode::permission_denied, "denied", EACCES};
+  const GrepSource source{{[&](PathView dir) { return fs.read_dir({}, dir); }, {}},
+                          [&](PathView file) { return fs.stat({}, file); },
+                          [&](PathView, uint64_t, uint64_t) -> Result<Bytes> { return std::unexpected(denial); }};
+  std::vector<std::string> skipped;
+  GrepOptions options{.pattern = "needle"};
+  options.on_unreadable = [&](PathView path) { skipped.emplace_back(path.text()); };
+  const auto grep = [&] {
+    return walk_grep({}, PathView(), options, GrepStyle::everything(), source, [](GrepMatch&&) { return true; });
+  };
+  EXPECT_TRUE(grep().has_value());
+  denial.sys_errno = 0;
+  EXPECT_FALSE(grep().has_value());
+  EXPECT_THAT(skipped, ElementsAre("/f"));
 }
 
 TEST(Grep, SkipsBinaryFilesAndStopsAtALaterNul) {

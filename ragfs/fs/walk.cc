@@ -105,7 +105,8 @@ class Walker {
 }  // namespace
 
 bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error) {
-  if (!sink || error.code != ErrorCode::permission_denied) return false;
+  // A denial without an errno means expired credentials or a wrong key. Skipping it would hide every file.
+  if (!sink || error.code != ErrorCode::permission_denied || error.sys_errno == 0) return false;
   sink(path);
   return true;
 }
