@@ -15,6 +15,7 @@
 #include <thread>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/dynamic/provider_api.h"
@@ -136,7 +137,7 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
     };
     if (deadline.expired()) return failure(ErrorCode::timeout, "the deadline has passed");
     if (auto queued = enqueue(task); !queued) return std::unexpected(std::move(queued.error()));
-    if (task->done.wait_until(deadline)) return std::move(*result);
+    if (wait_interruptibly(task->done, deadline)) return std::move(*result);
     const MutexLock lock(mutex_);
     std::erase(queue_, task);
     return failure(ErrorCode::timeout, "the call did not return in time");
@@ -150,7 +151,7 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
       if (threads_ == 0) return {};
       changed_.notify_all();
     }
-    if (closed_.wait_until(deadline)) return {};
+    if (wait_interruptibly(closed_, deadline)) return {};
     return failure(ErrorCode::timeout, "did not close in time and was abandoned");
   }
 
