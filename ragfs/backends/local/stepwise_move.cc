@@ -158,6 +158,7 @@ int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& st
                                                 O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
                          }));
     if (!marker) return marker.get();
+    (void)files_.futimens(marker.get(), nullptr);  // each attempt postpones the marker's removal as stale
   }
   std::vector<std::string> names;
   result = sync_directory(target.dir_fd);
