@@ -122,9 +122,10 @@ class LocalGitStorage final : public GitStorage {
       return ref_store_error(describe_errno(path, error));
     }
     // An flock on the directory serializes the updates. The kernel releases it if the process dies.
+    ForkGuard lock_guard;  // outlives `lock`, because a child of fork() that inherited the lock would never release it
     std::optional<DeferFork> defer_fork(std::in_place);
     const OwnedFd lock(files_, files_.openat(AT_FDCWD, directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
-    const ForkGuard lock_guard = close_on_fork(lock.get());
+    lock_guard = close_on_fork(lock.get());
     defer_fork.reset();
     if (const int error = lock ? lock_exclusively(lock.get()) : lock.get(); error < 0) {
       return ref_store_error(fmt::format("cannot lock {}: {}", directory_, ::strerror(-error)));
