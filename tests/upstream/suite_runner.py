@@ -13,21 +13,24 @@ TEST_TIMEOUT_S = 120
 
 KEEP_REAL_FACTORY = ("openviking.utils.agfs_utils.create_agfs_client", "suite_plugin.unused_patch_target")
 USE_REAL_CLIENT = ("tests.utils.mock_agfs import MockLocalAGFS", "suite_plugin import real_client as MockLocalAGFS")
-# File below upstream's tests/ -> (old text, new text).
-EDITS = {
+# (file below upstream's tests/, old text, new text). Both modules run the same edited tests.
+EDITS = [
     # These tests run on a mock of the module. With the edits, they run on the module itself.
-    "conftest.py": KEEP_REAL_FACTORY,
-    "server/test_api_sessions.py": KEEP_REAL_FACTORY,
-    "server/test_api_fs_ls_sort.py": USE_REAL_CLIENT,
-    "session/test_tool_result_externalization.py": USE_REAL_CLIENT,
+    ("conftest.py", *KEEP_REAL_FACTORY),
+    ("server/test_api_sessions.py", *KEEP_REAL_FACTORY),
+    ("server/test_api_fs_ls_sort.py", *USE_REAL_CLIENT),
+    ("session/test_tool_result_externalization.py", *USE_REAL_CLIENT),
     # Concurrent runs would delete each other's files.
-    "agfs/test_fs_binding.py": ('"/tmp/ov-test"', 'os.path.abspath("ov-test")'),
-}
+    ("agfs/test_fs_binding.py", '"/tmp/ov-test"', 'os.path.abspath("ov-test")'),
+    # This test expects the result of a background task without waiting for it.
+    ("server/test_api_sessions.py", "pending_messages = [",
+     'await _wait_for_task(client, commit_resp.json()["result"]["task_id"]); pending_messages = ['),
+]
 
 
 def copy_tests(folder: Path) -> None:
     shutil.copytree(upstream_tests(), folder)
-    for name, (old, new) in EDITS.items():
+    for name, old, new in EDITS:
         file = folder / "tests" / name
         text = file.read_text()
         assert old in text, f"upstream's {name} no longer contains {old}; update EDITS"
