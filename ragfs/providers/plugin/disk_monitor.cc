@@ -144,16 +144,25 @@ void DiskMonitor::run() {
   finish_opening(opened);
   if (!opened) return;
   while (const std::optional<bool> requested = wait_for_next_check(directory.stats())) {
+    create_requested_drain_file(directory);
     directory.check(*requested);
     if (directory.has_drain_file()) found_drain_file_ = true;
   }
-  if (create_drain_file_ && !directory.create_drain_file()) {
-    store_log(config_.log,
-              fmt::format("action=disk_drain_not_saved dir={} - a restart will try the disk again", config_.directory));
-  }
+  create_requested_drain_file(directory);
   const FenceStats last = directory.stats();
   const MutexLock lock(mutex_);
   stats_ = last;
+}
+
+void DiskMonitor::create_drain_file_soon() {
+  create_drain_file_.store(true);
+  check_soon();
+}
+
+void DiskMonitor::create_requested_drain_file(Directory& directory) {
+  if (!create_drain_file_.exchange(false) || directory.create_drain_file()) return;
+  store_log(config_.log,
+            fmt::format("action=disk_drain_not_saved dir={} - a restart will try the disk again", config_.directory));
 }
 
 void DiskMonitor::finish_opening(Result<void> result) {

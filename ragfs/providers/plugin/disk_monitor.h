@@ -49,7 +49,8 @@ class DiskMonitor {
   FenceStats stats() const;
   // The file DRAIN keeps the directory out of service across restarts, as in the embedded provider.
   bool found_drain_file() const { return found_drain_file_.load(); }
-  void create_drain_file_on_exit() { create_drain_file_.store(true); }
+  // Makes the thread create that file, before its next check or its exit. Does not wait.
+  void create_drain_file_soon();
   // Makes the thread close its descriptors and exit. Does not wait.
   void stop();
   bool wait_until_closed(Deadline deadline) { return closed_.wait_until(deadline); }
@@ -59,6 +60,7 @@ class DiskMonitor {
  private:
   class Directory;
   void run();
+  void create_requested_drain_file(Directory& directory);
   void finish_opening(Result<void> result);
   // Waits until the next check is due, and returns whether check_soon() was called. Returns nullopt after stop().
   std::optional<bool> wait_for_next_check(const FenceStats& stats);

@@ -36,6 +36,9 @@ Result<std::shared_ptr<DiskMonitor>> OffloadDisk::open_monitor(bool attach, Dead
   monitor->stop();
   monitor->unwatch();
   (void)monitor->wait_until_closed(deadline);  // so that the operator can unmount the disk
+  const MutexLock lock(mutex_);
+  failed_monitors_.push_back(std::move(monitor));
+  std::erase_if(failed_monitors_, [](const auto& failed) { return failed->closed(); });
   return std::unexpected(opened.error());
 }
 
@@ -137,7 +140,10 @@ void OffloadDisk::take_out_of_service(State state, std::string reason, Deadline 
   changed_.notify_all();
 }
 
-bool OffloadDisk::released() const { return !mounted_ && !unmounting_ && (monitor_ == nullptr || monitor_->closed()); }
+bool OffloadDisk::released() const {
+  return !mounted_ && !unmounting_ && (monitor_ == nullptr || monitor_->closed()) &&
+         std::ranges::all_of(failed_monitors_, &DiskMonitor::closed);
+}
 
 void OffloadDisk::unmount() {
   const Result<std::string> reply = host_->call_without_items(Op::unmount_disk, Deadline::in_ms(kDiskCallMs));
@@ -201,12 +207,18 @@ Result<void> OffloadDisk::drain(int64_t grace_ms, Deadline deadline) {
   const MutexLock lock(mutex_);
   if (attaching_) return fail(ErrorCode::would_block, fmt::format("{} is being attached", config_.directory));
   if (state_ == State::serving || state_ == State::draining) {
-    monitor_->create_drain_file_on_exit();
+    monitor_->create_drain_file_soon();
     take_out_of_service(State::draining, "drained by an operator", Deadline::in_ms(grace_ms));
   }
-  while (!closing_ && !released() && changed_.wait_until(mutex_, deadline)) {
-  }
   update_state();
+  // Polls, because failed monitors are not watched. An attach can begin during the wait.
+  while (!closing_ && !released() && state_ != State::serving && !deadline.expired()) {
+    changed_.wait_until(mutex_, Deadline::earlier(deadline, Deadline::in_ms(kDiskTickMs)));
+    update_state();
+  }
+  if (attaching_ || state_ == State::serving) {
+    return fail(ErrorCode::would_block, fmt::format("{} is being attached", config_.directory));
+  }
   if (released()) return {};
   if (closing_) return fail(ErrorCode::unavailable, "the provider is closed");
   return fail(ErrorCode::timeout,
@@ -243,6 +255,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
   {
     const MutexLock lock(mutex_);
     previous = std::exchange(monitor_, *std::move(monitor));
+    failed_monitors_.clear();  // this disk responds, so any that still hang are on the one that it replaces
     state_ = State::serving;
     reason_.clear();
     fence_reason_.reset();

@@ -91,6 +91,8 @@ class OffloadDisk {
   bool unmounting_ RAGFS_GUARDED_BY(mutex_) = false;               // the thread is in unmount()
   bool attaching_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
+  // Monitors that failed to open. One that has timed out keeps its descriptors until the disk responds.
+  std::vector<std::shared_ptr<DiskMonitor>> failed_monitors_ RAGFS_GUARDED_BY(mutex_);
   Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // never while serving
   Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // never until an unmount has failed
   Deadline next_call_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);

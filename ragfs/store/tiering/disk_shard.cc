@@ -89,6 +89,10 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr
         return;
       }
     }
+    // The caller was told that the attach failed, so a restart must not use the disk either.
+    if (opened && self->config_.disk.attach) {
+      if (auto created = (*opened)->create_drain_file(); !created) self->log_drain_not_saved(created.error());
+    }
     if (opened) opened->reset();  // closes the tier
     self->released_.set();
   }).detach();
@@ -267,11 +271,15 @@ void DiskShard::drain(int64_t grace_ms) {
   }
 }
 
+void DiskShard::log_drain_not_saved(const Error& error) const {
+  store_log(shared_->log, fmt::format("action=disk_drain_not_saved dir={} - {}; a restart will use the disk again",
+                                      directory(), error.message));
+}
+
 // The disk is not marked as clean, because it misses all later deletes.
 void DiskShard::finish_drain() {
   if (auto created = disk_->create_drain_file(); !created && describe().state != ProviderDisk::State::fenced) {
-    store_log(shared_->log, fmt::format("action=disk_drain_not_saved dir={} - {}; a restart will use the disk again",
-                                        directory(), created.error().message));
+    log_drain_not_saved(created.error());
   }
   {
     const MutexLock lock(mutex_);

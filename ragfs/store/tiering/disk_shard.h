@@ -74,7 +74,8 @@ class DiskShard {
     }
   };
 
-  // Gives up at the deadline, or earlier if the disk does not respond.
+  // Gives up at the deadline, or earlier if the disk does not respond. The attempt then continues in the background
+  // until wait_released() is true. An attach that succeeds that late leaves the disk empty and drained.
   static std::shared_ptr<DiskShard> open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files,
                                          Deadline deadline);
   ~DiskShard();
@@ -123,6 +124,7 @@ class DiskShard {
                                                         Deadline deadline);
   void write_loop();
   void finish_drain();
+  void log_drain_not_saved(const Error& error) const;
   void fence_as_drained() { disk_->fence().fence(FenceReason::kDrained, DiskOp::stat, 0); }
   void write(const std::vector<DiskRecord>& batch);
   void back_off();

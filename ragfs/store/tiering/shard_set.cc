@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/pause_point.h"
 
 namespace ragfs {
 namespace {
@@ -18,6 +19,14 @@ ShardSet::Slot::Slot(DiskShard::Config config_in)
 std::shared_ptr<DiskShard> ShardSet::Slot::shard() const {
   const MutexLock lock(mutex);
   return current;
+}
+
+std::vector<std::shared_ptr<DiskShard>> ShardSet::Slot::users() const {
+  const MutexLock lock(mutex);
+  if (attaching) return {};
+  std::vector<std::shared_ptr<DiskShard>> shards = {current};
+  for (const auto& shard : failed_attaches) shards.push_back(shard);
+  return shards;
 }
 
 ShardSet::ShardSet(std::vector<DiskShard::Config> configs, std::shared_ptr<DiskShard::Shared> shared, PosixFiles& files)
@@ -59,24 +68,31 @@ Result<ShardSet::Slot*> ShardSet::find(std::string_view directory) const {
 Result<void> ShardSet::drain(std::string_view directory, int64_t grace_ms, Deadline deadline) {
   const Result<Slot*> slot = find(directory);
   if (!slot) return std::unexpected(slot.error());
-  // Otherwise the drain of the old shard would succeed while the new one opens the disk.
-  if ((*slot)->attaching.load()) {
-    return fail(ErrorCode::would_block, fmt::format("{} is being attached; try again", directory));
+  const std::vector<std::shared_ptr<DiskShard>> users = (*slot)->users();
+  RAGFS_PAUSE_POINT("shards.before_drain");
+  for (const auto& shard : users) {
+    shard->drain(grace_ms);
+    if (shard->wait_released(deadline)) continue;
+    return fail(ErrorCode::timeout, fmt::format("{} is still in use; the drain continues", directory));
   }
-  const std::shared_ptr<DiskShard> shard = (*slot)->shard();
-  shard->drain(grace_ms);
-  if (shard->wait_released(deadline)) return {};
-  return fail(ErrorCode::timeout, fmt::format("{} is still in use; the drain continues", directory));
+  // An attach may have begun in the meantime. It is not locked out, because it may replace a disk that hangs.
+  if (!users.empty() && (*slot)->users() == users) return {};
+  return fail(ErrorCode::would_block, fmt::format("{} is being attached; try again", directory));
 }
 
 Result<void> ShardSet::attach(std::string_view directory, Deadline deadline) {
   const Result<Slot*> slot = find(directory);
   if (!slot) return std::unexpected(slot.error());
-  if ((*slot)->attaching.exchange(true)) {
-    return fail(ErrorCode::would_block, fmt::format("{} is already being attached", directory));
+  Slot& found = **slot;
+  {
+    const MutexLock lock(found.mutex);
+    if (std::exchange(found.attaching, true)) {
+      return fail(ErrorCode::would_block, fmt::format("{} is already being attached", directory));
+    }
   }
-  Result<void> result = reopen(**slot, deadline);
-  (*slot)->attaching.store(false);
+  Result<void> result = reopen(found, deadline);
+  const MutexLock lock(found.mutex);
+  found.attaching = false;
   return result;
 }
 
@@ -94,7 +110,12 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   DiskShard::Config config = slot.config;
   config.disk.attach = true;
   const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, deadline);
-  if (shard->disk() == nullptr) return fail(ErrorCode::unavailable, shard->reason());
+  if (shard->disk() == nullptr) {
+    const MutexLock lock(slot.mutex);
+    slot.failed_attaches.push_back(shard);
+    std::erase_if(slot.failed_attaches, [](const auto& failed) { return failed->wait_released(Deadline::in_ms(0)); });
+    return fail(ErrorCode::unavailable, shard->reason());
+  }
   if (!replace(slot, shard)) {
     shard->close(deadline);
     return fail(ErrorCode::unavailable, "the cache is closed");
@@ -110,6 +131,7 @@ bool ShardSet::replace(Slot& slot, std::shared_ptr<DiskShard> shard) {
   {
     const MutexLock slot_lock(slot.mutex);
     shard.swap(slot.current);
+    slot.failed_attaches.clear();  // this disk responds, so any that still hang are on the one that it replaces
   }
   add_shard_counters(*shard, replaced_counters_);
   replaced_.push_back(std::move(shard));

@@ -43,12 +43,16 @@ class ShardSet {
   struct Slot {
     explicit Slot(DiskShard::Config config_in);
     std::shared_ptr<DiskShard> shard() const;
+    // The shards that may have descriptors on the disk: `current`, then `failed_attaches`. Empty during an attach.
+    std::vector<std::shared_ptr<DiskShard>> users() const;
 
     const DiskShard::Config config;
     const uint64_t path_hash;
-    std::atomic<bool> attaching{false};
     mutable Mutex mutex;  // separate from mutex_, so that requests do not wait for metrics()
     std::shared_ptr<DiskShard> current RAGFS_GUARDED_BY(mutex);
+    bool attaching RAGFS_GUARDED_BY(mutex) = false;
+    // An attach that has timed out keeps its descriptors until the disk responds.
+    std::vector<std::shared_ptr<DiskShard>> failed_attaches RAGFS_GUARDED_BY(mutex);
   };
 
   Result<Slot*> find(std::string_view directory) const;

@@ -186,6 +186,37 @@ TEST_F(DiskReplacement, AttachProbesTheDisk) {
   EXPECT_TRUE(attach());
 }
 
+TEST_F(DiskReplacement, DrainWaitsForATimedOutAttachWhichLeavesTheDiskDrained) {
+  start();
+  ASSERT_TRUE(drain());
+  const auto hung = hang("pwrite", "PROBE");
+  ASSERT_FALSE(tier_->disks().attach(directory_, Deadline::in_ms(0)));
+  ASSERT_TRUE(hung->wait_for_arrival());
+  const Result<void> early = drain(0, /*wait_ms=*/0);
+  hung->release();
+  ASSERT_FALSE(early);
+  EXPECT_EQ(early.error().code, ErrorCode::timeout);
+  ASSERT_TRUE(drain());
+  EXPECT_EQ(files_.open_fds(), 0U);
+  EXPECT_TRUE(std::filesystem::exists(directory_ + "/DRAIN"));
+  EXPECT_TRUE(attach());
+}
+
+TEST_F(DiskReplacement, DrainThatAnAttachOvertakesFails) {
+  start();
+  ASSERT_TRUE(drain());
+  const auto paused = PausePoints::arm("shards.before_drain");
+  Result<void> drained;
+  std::jthread drainer([&] { drained = drain(); });
+  ASSERT_TRUE(paused->wait_for_arrival());
+  EXPECT_TRUE(attach());
+  paused->release();
+  drainer.join();
+  ASSERT_FALSE(drained);
+  EXPECT_EQ(drained.error().code, ErrorCode::would_block);
+  EXPECT_EQ(state(), State::serving);
+}
+
 TEST_F(DiskReplacement, AttachKeepsTheCountersAndLeavesAServingDiskAlone) {
   start();
   put_on_disk({"k"}, "v");
