@@ -109,7 +109,13 @@ def order_cases(issuer: Issuer, url: str) -> list[tuple[str | None, dict]]:
         so_far = {**so_far, **environment}
         cases.append((name, so_far))
     named = issuer.file(f"[default]\n{keys('default')}[profile work]\n  {process}\n")
-    return [*cases, (None, {}), (None, {**imds, "AWS_EC2_METADATA_DISABLED": "TRUE"}),
+    spellings = [("upper", {"AWS_SHARED_CREDENTIALS_FILE": issuer.file(
+                     "[default]\nAWS_ACCESS_KEY_ID=upper\nAWS_SECRET_ACCESS_KEY=s\n")}),
+                 ("colon", issuer.profile(keys("colon").replace(" =", ":"))),
+                 ("process", issuer.profile(process.replace("cat ", "cat\n  ", 1))),
+                 ("quoted", {"AWS_CONFIG_FILE": issuer.file('[profile  "my work"]\n' + keys("quoted")),
+                             "AWS_PROFILE": "my work"})]
+    return [*cases, *spellings, (None, {}), (None, {**imds, "AWS_EC2_METADATA_DISABLED": "TRUE"}),
             ("process", {"AWS_CONFIG_FILE": named, "AWS_PROFILE": "work"}),
             ("web", {"AWS_ENDPOINT_URL": url, **issuer.profile(
                 f"region = us-east-1\nrole_arn = {ROLE}\nweb_identity_token_file = {issuer.token}")}),
@@ -146,6 +152,21 @@ def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
             assert set(used) == ({expected} if expected else set()), (environment, result.stderr)
             assert expected or re.search("no credentials for bucket tree|AWS profile", result.stderr), result.stderr
             assert "hidden" not in result.stderr and "first.token" not in result.stderr
+
+
+@pytest.mark.parametrize("error", ["ENOSYS", "EPERM"])
+def test_credential_process_needs_no_memfd(tmp_path, error):
+    used = []
+
+    def store(request):
+        used.append(key_of(request))
+        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+
+    issuer = Issuer(tmp_path, keys_named)
+    with endpoint(store) as url:
+        succeeds(*cli(tmp_path, url, "p"), "ls", "/local", env=issuer.profile(issuer.process(keys_named("process"))),
+                 restrictions=[f"memfd_create={error}"])
+    assert set(used) == {"process"}
 
 
 def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <strings.h>
 
+#include <cctype>
 #include <map>
 #include <optional>
 #include <sstream>
@@ -20,8 +21,18 @@ std::string_view trimmed(std::string_view text) {
   return text.substr(first, text.find_last_not_of(" \t\r") - first + 1);
 }
 
-// Returns nullopt if the file or the section does not exist. A key "b" that is indented below "a =" is named "a.b".
-std::optional<IniSection> read_section(const std::string& file, std::string_view section) {
+// Matches "KIND NAME", where the name may be quoted, or only the name if `kind` is empty.
+bool is_section_title(std::string_view title, std::string_view kind, std::string_view name) {
+  if (kind.empty()) return title == name;
+  const size_t space = title.find_first_of(" \t");
+  if (space == std::string_view::npos || title.substr(0, space) != kind) return false;
+  const std::string_view rest = trimmed(title.substr(space));
+  return rest == name || rest == fmt::format("\"{}\"", name) || rest == fmt::format("'{}'", name);
+}
+
+// Returns nullopt if the file or the section does not exist. The syntax is botocore's: keys ignore case and end at
+// "=" or ":", and an indented line continues a value. A key "b" that is indented below "a =" is named "a.b".
+std::optional<IniSection> read_section(const std::string& file, std::string_view kind, std::string_view name) {
   std::istringstream in(read_secret_file(file).value_or(""));
   std::optional<IniSection> values;
   bool inside = false;
@@ -31,21 +42,28 @@ std::optional<IniSection> read_section(const std::string& file, std::string_view
     const std::string_view text = trimmed(line);
     if (text.empty() || text[0] == '#' || text[0] == ';') continue;
     if (text[0] == '[') {
-      inside = text.contains(']') && trimmed(text.substr(1, text.find(']') - 1)) == section;
+      inside = text.contains(']') && is_section_title(trimmed(text.substr(1, text.find(']') - 1)), kind, name);
       if (inside && !values) values.emplace();
       outer_indent = std::string::npos;
       continue;
     }
-    const size_t equals = text.find('=');
-    if (!inside || equals == std::string_view::npos) continue;
-    std::string key(trimmed(text.substr(0, equals)));
-    if (const size_t indent = line.find_first_not_of(" \t"); indent > outer_indent) {
+    if (!inside) continue;
+    const size_t indent = line.find_first_not_of(" \t");
+    if (indent > outer_indent && !(*values)[outer_key].empty()) {
+      (*values)[outer_key] += fmt::format(" {}", text);
+      continue;
+    }
+    const size_t separator = text.find_first_of("=:");
+    if (separator == std::string_view::npos) continue;
+    std::string key(trimmed(text.substr(0, separator)));
+    for (char& c : key) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    if (indent > outer_indent) {
       key = outer_key + "." + key;
     } else {
       outer_key = key;
       outer_indent = indent;
     }
-    (*values)[key] = trimmed(text.substr(equals + 1));
+    (*values)[key] = trimmed(text.substr(separator + 1));
   }
   return values;
 }
@@ -79,9 +97,9 @@ class ProfileReader {
         name_(first_set({named_, "default"})),
         credentials_file_(file("AWS_SHARED_CREDENTIALS_FILE", "credentials")),
         config_file_(file("AWS_CONFIG_FILE", "config")),
-        credentials_(read_section(credentials_file_, name_)),
-        config_(read_section(config_file_, "profile " + name_)) {
-    if (!config_ && name_ == "default") config_ = read_section(config_file_, name_);
+        credentials_(read_section(credentials_file_, "", name_)),
+        config_(read_section(config_file_, "profile", name_)) {
+    if (!config_ && name_ == "default") config_ = read_section(config_file_, "", name_);
   }
 
   Result<AwsProfile> read(bool has_keys) const {
@@ -122,7 +140,7 @@ class ProfileReader {
         first_set({variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), setting("ignore_configured_endpoint_urls")});
     if (equals_ignoring_case(ignore, "true")) return "";
     const std::string services = setting("services");
-    const auto section = services.empty() ? std::nullopt : read_section(config_file_, "services " + services);
+    const auto section = services.empty() ? std::nullopt : read_section(config_file_, "services", services);
     return first_set({variable(service_variable), variable("AWS_ENDPOINT_URL"),
                       section ? value_in(*section, service + ".endpoint_url") : "", setting("endpoint_url")});
   }

@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <utility>
 #include <vector>
@@ -24,10 +25,20 @@ constexpr off_t kMaxOutputBytes = 1 << 20;
 constexpr size_t kMaxQuotedErrorBytes = 500;
 constexpr int kExitPollMs = 5;
 
+// Returns a descriptor, or -1 and sets errno. The file will hold secrets, so it must not be on a disk.
+int create_memory_file() {
+  int fd = ::memfd_create("credential_process", MFD_CLOEXEC);
+  if (fd >= 0 || (errno != ENOSYS && errno != EPERM)) return fd;
+  char name[] = "/dev/shm/ragfs-credentials-XXXXXX";
+  fd = ::mkostemp(name, O_CLOEXEC);
+  if (fd >= 0) ::unlink(name);
+  return fd;
+}
+
 // An in-memory file for one output stream. With a pipe, any process that inherited it would delay the end of the file.
 class CapturedOutput {
  public:
-  CapturedOutput() : fd_(::memfd_create("credential_process", MFD_CLOEXEC)) {}
+  CapturedOutput() : fd_(create_memory_file()) {}
   ~CapturedOutput() {
     if (fd_ >= 0) ::close(fd_);
   }
@@ -105,7 +116,7 @@ Result<std::string> run_credential_process(const std::string& command, Deadline 
   if (words.empty()) return fail(ErrorCode::config, "the command has an unclosed quote");
   const CapturedOutput output;
   const CapturedOutput errors;
-  if (output.fd() < 0 || errors.fd() < 0) return std::unexpected(error_from_errno(errno, "memfd_create"));
+  if (output.fd() < 0 || errors.fd() < 0) return std::unexpected(error_from_errno(errno, "memfd_create or /dev/shm"));
   const Result<pid_t> pid = spawn_with_output(words, output.fd(), errors.fd());
   if (!pid) return std::unexpected(pid.error());
   int status = 0;  // stays 0 if the application ignores SIGCHLD; the caller then relies on the output
