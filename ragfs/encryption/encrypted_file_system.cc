@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/encryption/gated_file_system.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
@@ -86,6 +87,37 @@ std::unexpected<Error> storage_mismatch(FileSystem& storage, std::string_view re
               fmt::format("backend storage shape mismatch for '{}': {}", storage.traits().type, reason));
 }
 
+enum class GuardState : uint8_t { unencrypted, encrypted, unreadable };
+
+// Errors: those of the backend, if they leave the state unknown.
+Result<GuardState> read_guard(FileSystem& backend, Deadline deadline) {
+  Context ctx;
+  ctx.deadline = deadline;
+  const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
+  if (guard) return is_sealed(guard->view()) ? GuardState::encrypted : GuardState::unencrypted;
+  const Error& error = guard.error();
+  if (is_absence(error.code) || error.code == ErrorCode::is_a_directory) return GuardState::unencrypted;
+  // A denial without an errno means invalid credentials, which may be renewed.
+  if (error.code != ErrorCode::permission_denied || error.sys_errno == 0) return std::unexpected(error);
+  // An empty guard marks unencrypted storage, so it need not be readable.
+  const Result<FileInfo> info = backend.stat(ctx, guard_path());
+  if (info) return info->size > 0 ? GuardState::unreadable : GuardState::unencrypted;
+  // S3 also denies access to a missing key, unless the user may list it.
+  const ErrorCode code = info.error().code;
+  if (is_absence(code) || code == ErrorCode::permission_denied) return GuardState::unencrypted;
+  return std::unexpected(info.error());
+}
+
+Result<void> check_unencrypted(FileSystem& backend, GuardState state) {
+  if (state == GuardState::unencrypted) return {};
+  if (state == GuardState::encrypted) {
+    return storage_mismatch(backend, "its files are encrypted, and no root key was given");
+  }
+  return fail(
+      ErrorCode::permission_denied,
+      fmt::format("{} shows whether the storage is encrypted; allow this user to read it", guard_path().text()));
+}
+
 }  // namespace
 
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
@@ -146,20 +178,19 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
     const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::system_account;
     return EncryptedFileSystem::open(std::move(storage), std::move(keys), rule);
   }
-  constexpr int64_t kTimeoutMs = 1'000;  // unreachable storage is mounted without this check
-  Context ctx;
-  ctx.deadline = Deadline::in_ms(kTimeoutMs);
-  const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
-  if (!guard && is_interrupted()) return std::unexpected(guard.error());
-  // An empty guard marks unencrypted storage, so it need not be readable.
-  if (!guard && guard.error().code == ErrorCode::permission_denied &&
-      backend.stat(ctx, guard_path()).value_or(FileInfo()).size > 0) {
-    return fail(
-        ErrorCode::permission_denied,
-        fmt::format("{} shows whether the storage is encrypted; allow this user to read it", guard_path().text()));
+  constexpr int64_t kTimeoutMs = 1'000;
+  const Result<GuardState> state = read_guard(backend, Deadline::in_ms(kTimeoutMs));
+  if (state) {
+    if (auto plain = check_unencrypted(backend, *state); !plain) return std::unexpected(std::move(plain.error()));
+    return storage;
   }
-  if (!guard || !is_sealed(guard->view())) return storage;
-  return storage_mismatch(backend, "its files are encrypted, and no root key was given");
+  if (is_interrupted()) return std::unexpected(state.error());
+  // Storage that is down must not prevent the start, so the check is made up for before the first use.
+  return std::make_shared<GatedFileSystem>(std::move(storage), [&backend](Deadline deadline) -> Result<void> {
+    const Result<GuardState> later = read_guard(backend, deadline);
+    if (!later) return std::unexpected(later.error());
+    return check_unencrypted(backend, *later);
+  });
 }
 
 std::string_view EncryptedFileSystem::account_of(PathView path) const {

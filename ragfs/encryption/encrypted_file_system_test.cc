@@ -196,6 +196,33 @@ TEST_F(EncryptedTenants, ConcurrentAppendsAreNotLost) {
   EXPECT_EQ(failed, 0);
 }
 
+class StorageWithOutage final : public FileSystemWrapper {
+ public:
+  using FileSystemWrapper::FileSystemWrapper;
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
+    if (is_down) return fail(ErrorCode::network, "down");
+    return inner_->read(ctx, path, offset, size);
+  }
+  bool is_down = true;
+};
+
+TEST(EncryptedStorage, IsRecognizedAfterAnOutageAtMountTime) {
+  const Context ctx;
+  for (const bool encrypted : {true, false}) {
+    const std::shared_ptr<FileSystem> files = MemFileSystem::open({}).value();
+    ASSERT_EQ(kind(with_encryption(files, *files, encrypted ? keys_of('a') : nullptr, P("/m"))), "ok");
+    const auto storage = std::make_shared<StorageWithOutage>(files);
+    const auto mounted = with_encryption(storage, *storage, nullptr, P("/m"));
+    ASSERT_EQ(kind(mounted), "ok");
+    EXPECT_EQ(kind((*mounted)->write(ctx, P("/f"), "text", 0, WriteFlag::create)), "network");
+    storage->is_down = false;
+    const std::string expected = encrypted ? "config" : "ok";
+    EXPECT_EQ(kind((*mounted)->write(ctx, P("/f"), "text", 0, WriteFlag::create)), expected);
+    EXPECT_EQ(kind((*mounted)->read(ctx, P("/f"), 0, 0)), expected);
+    EXPECT_EQ(kind(files->stat(ctx, P("/f"))), encrypted ? "not_found" : "ok");
+  }
+}
+
 TEST(EncryptedStorage, RejectsMixingWithPlaintextOrOtherKeys) {
   const Context ctx;
   const std::shared_ptr<FileSystem> sealed = MemFileSystem::open({}).value();
