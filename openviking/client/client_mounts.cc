@@ -26,9 +26,12 @@ Result<void> make_guard_file(FileSystem& file_system) {
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
   Result<void> created = file_system.create(Context(), guard);
-  const bool is_harmless =
-      !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only ||
-                   created.error().sys_errno == EACCES);
+  if (created) return {};
+  const ErrorCode code = created.error().code;
+  // Denials of a database have no errno. If stat() got an answer, the credentials are valid.
+  const bool may_only_read =
+      created.error().sys_errno == EACCES || (code == ErrorCode::permission_denied && is_absence(error.code));
+  const bool is_harmless = code == ErrorCode::already_exists || code == ErrorCode::read_only || may_only_read;
   return is_harmless ? Result<void>() : created;
 }
 

@@ -44,7 +44,7 @@ class Connection {
 
   // Runs one statement. Errors: would_block (lock conflict or deadlock; restart the transaction), already_exists
   // (duplicate key), timeout (deadline, silent server or interrupt), network (connection lost), full, read_only,
-  // permission_denied (a missing privilege; the errno is EACCES), io.
+  // permission_denied (it concerns all files, so it has no errno and walks do not skip it), io.
   virtual Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
   // Runs several statements that have no parameters, and discards their results. Errors: as for run().
   virtual Result<void> script(std::string_view statements, Deadline deadline) = 0;

@@ -7,7 +7,6 @@
 #include <poll.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <optional>
 #include <utility>
 
@@ -164,7 +163,7 @@ std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const ch
   if (kind == ErrorCode::network || kind == ErrorCode::too_large) usable_ = false;
   if (kind == ErrorCode::invalid_argument)
     return fail(kind, message);  // omits the server URL, because any HTTP client can see this error
-  return fail(kind, fmt::format("{}: {}", name_, message), kind == ErrorCode::permission_denied ? EACCES : 0);
+  return fail(kind, fmt::format("{}: {}", name_, message));
 }
 
 std::unexpected<Error> MariadbConnection::make_error(MYSQL_STMT* statement) {

@@ -181,8 +181,7 @@ Error PostgresConnection::error(const PGresult* result) const {
   const char* state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
   const char* message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
   const ErrorCode code = state == nullptr ? ErrorCode::network : postgres_error_code(state);
-  return {code, fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message),
-          code == ErrorCode::permission_denied ? EACCES : 0};
+  return {code, fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message)};
 }
 
 Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, Deadline deadline) {
