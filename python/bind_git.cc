@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <type_traits>
 #include <utility>
 
@@ -180,6 +181,9 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
 }
 
 [[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
+  // A signal that arrived during the writes is still pending. Its exception must not replace the list of failures.
+  std::optional<py::error_already_set> interrupt;
+  if (PyErr_CheckSignals() != 0) interrupt.emplace();
   py::dict payload = applied_dict(result);
   payload["failed_writes"] = pair_list(result.failed_writes);
   payload["failed_deletes"] = pair_list(result.failed_deletes);
@@ -187,6 +191,10 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
       fmt::format("restore writeback partial: {} write(s) and {} delete(s) failed after ref advanced to {}",
                   result.failed_writes.size(), result.failed_deletes.size(), result.created);
   const py::object type = py::module_::import("openviking.pyagfs.exceptions").attr("GitRestoreWritebackPartialError");
+  if (interrupt) {
+    PyException_SetCause(interrupt->value().ptr(), type(text, payload).release().ptr());
+    throw *interrupt;
+  }
   PyErr_SetObject(type.ptr(), py::make_tuple(text, payload).ptr());
   throw py::error_already_set();
 }

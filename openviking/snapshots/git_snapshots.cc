@@ -55,7 +55,7 @@ class StallDetector {
     const Deadline slow = Deadline::in_ms(kStallMs);
     const ClientResult<void> status = step();
     if (status) return std::nullopt;
-    if (slow.expired() || is_interrupted()) stall_ = status.error().message;
+    if (slow.expired()) stall_ = status.error().message;
     return status.error().message;
   }
 
@@ -256,6 +256,8 @@ ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
 
 void GitSnapshots::write_back(RestoreResult& result) {
   using Files = std::vector<std::pair<std::string, Oid>>;
+  // The branch has moved, so repeating the restore would not finish it. An interrupt has to wait.
+  const InterruptScope uninterruptible([] { return false; });
   StallDetector steps;
   // Returns the files that could not be written.
   const auto write = [&](Files files) {

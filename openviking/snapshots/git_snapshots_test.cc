@@ -6,6 +6,7 @@
 #include <fstream>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/interrupt.h"
 #include "tests/redis/redis_server.h"
 #include "tests/support/faulty_files.h"
 
@@ -125,6 +126,26 @@ TEST_F(GitSnapshotsTest, BranchDoesNotMoveIfSyncFails) {
   EXPECT_FALSE(store.advance(kBranch, *before, {}, {"N", "n@e", 0}, "lost").has_value());
   EXPECT_EQ(store.head(kBranch)->oid, (*before)->oid);
   EXPECT_TRUE(store.advance(kBranch, *before, {}, {"N", "n@e", 0}, "kept").has_value());
+}
+
+TEST_F(GitSnapshotsTest, InterruptDoesNotAbandonTheWritesOfARestore) {
+  put("a.md", "one");
+  put("b.md", "one");
+  const auto first = commit();
+  ASSERT_TRUE(first.has_value());
+  put("a.md", "two");
+  put("b.md", "two");
+  ASSERT_TRUE(commit().has_value());
+  ASSERT_TRUE(client_->writer().remove(Context(), "/local/acme/a.md", false).has_value());
+  put("a.md/obstacle", "makes the first write fail");
+
+  const InterruptScope scope([] { return true; });
+  OneShotEvent never;
+  ASSERT_FALSE(wait_interruptibly(never, Deadline::never()));
+  const auto result = git().restore({.branch = kBranch, .source = first->oid, .author = {"N", "n@e", 0}});
+  ASSERT_TRUE(result.has_value());
+  EXPECT_EQ(result->failed_writes.size(), 1U);
+  EXPECT_EQ(get("b.md"), "one");
 }
 
 TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {

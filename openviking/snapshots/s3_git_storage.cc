@@ -82,12 +82,33 @@ class S3GitStorage final : public GitStorage {
     if (put && *put) return {};
     // The ref shows whether a PUT without a response was applied, or lost to another writer.
     const auto actual = read_ref(ref);
-    if (actual && *actual == after) return {};
-    if (put || (actual && *actual != before)) return ref_moved(ref, before, actual.value_or("unknown"));
+    const auto applied = actual ? is_in_history(after, *actual, before) : std::unexpected(actual.error());
+    if (!applied) {
+      return ref_store_error(fmt::format("cannot tell whether {} has moved to {}; check the log: {}", ref, after,
+                                         applied.error().message));
+    }
+    if (*applied) return {};
+    if (put || *actual != before) return ref_moved(ref, before, *actual);
     return ref_store_error(put.error().text());
   }
 
  private:
+  // Whether `commit` is `head` or an ancestor of it. The search ends at `parent`, the parent of `commit`.
+  ClientResult<bool> is_in_history(const Oid& commit, std::optional<Oid> head, const std::optional<Oid>& parent) {
+    constexpr size_t kMaxSearchedCommits = 1'000;
+    for (size_t searched = 0; head && head != parent; ++searched) {
+      if (*head == commit) return true;
+      if (searched == kMaxSearchedCommits) return fail_with("RuntimeError", "too many later commits");
+      const auto objects = read_objects({&*head, 1}, UINT64_MAX);
+      if (!objects) return std::unexpected(objects.error());
+      const auto later = parse_commit(objects->front());
+      if (!later) return std::unexpected(later.error());
+      if (later->parents.empty()) break;
+      head = later->parents.front();
+    }
+    return false;
+  }
+
   s3::S3Request get_request(const std::string& name) const { return s3::Bucket::get_request(key_prefix_ + name, 0, 0); }
 
   ClientResult<std::optional<Oid>> read_ref(const std::string& ref, s3::ObjectMeta& meta) const {

@@ -126,6 +126,21 @@ def test_races_and_failures_of_requests(minio, tmp_path):
         assert "set git.backend to local" in commit(endpoint, "unprotected")
     assert history() == ["unanswered", "moves", "creates"]
 
+    applied = []
+
+    def apply_and_overtake(request, forward):
+        if not moves_branch(request):
+            return forward()
+        if applied:
+            return 403  # ends the retries
+        applied.append(forward())
+        commit(minio, "follows")
+        return None
+
+    with proxy(minio, apply_and_overtake) as endpoint:
+        assert commit(endpoint, "overtaken")["result"] == "created"
+    assert history()[:3] == ["follows", "overtaken", "unanswered"]
+
 
 @pytest.mark.integration
 def test_settings(minio, tmp_path):
