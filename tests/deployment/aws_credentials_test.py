@@ -236,6 +236,28 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
     assert not late
 
 
+def test_a_process_slower_than_every_request_renews_credentials(tmp_path):
+    used = []
+
+    def store(request):
+        used.append(key_of(request))
+        return (200, {}, EMPTY_LISTING) if request.query else (404, {}, b"")
+
+    issuer = Issuer(tmp_path, keys_named)
+    first = issuer.file(json.dumps({"Version": 1, **keys_named("first", 4)}))
+    second = issuer.file(json.dumps({"Version": 1, **keys_named("second")}))
+    script = issuer.file(f"if [ -e '{first}' ]; then cat '{first}'; rm '{first}'; else sleep 1; cat '{second}'; fi")
+    with endpoint(store) as url, server(
+            server="request_timeout_ms: 500", environment=issuer.profile(f'credential_process = sh "{script}"'),
+            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served:
+        def is_renewed() -> bool:
+            served.request("GET", "/api/v1/stat?path=/s3/missing")
+            time.sleep(0.1)
+            return "second" in used
+
+        assert wait_until(is_renewed)
+
+
 def test_revoked_credentials_are_replaced_before_they_expire(tmp_path):
     names = iter(["revoked", "valid"])
 

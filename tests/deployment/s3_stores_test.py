@@ -178,6 +178,57 @@ def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch
     assert "check the secret access key" in module_calls(minio, "p", [])[0][0]["message"]
 
 
+def test_a_move_does_not_treat_an_unreadable_target_as_absent(minio, tmp_path):
+    files = {"f": "f", "closed": "secret", "closed_dir/g": "g"}
+    put_objects(minio, below("p", files))
+
+    def store(request):
+        is_closed = "p/closed" in request.path + request.query.get("prefix", "")
+        return DENIED if is_closed and request.method in ("GET", "HEAD") else send(minio, request)
+
+    with endpoint(store) as url:
+        results, _ = module_calls(url, "p", [["mv", "/local/f", f"/local/{name}"] for name in ("closed", "closed_dir")],
+                                  MEMORY_LOCKS)
+    assert errors(results) == results[1:], results
+    assert objects_below(minio, "p/") == {"backend_meta.json": "", **files}
+
+
+def test_expired_credentials_do_not_make_a_directory_missing(minio, tmp_path):
+    put_objects(minio, below("p"))
+    expired = (400, {}, b"<Error><Code>ExpiredToken</Code></Error>")
+    with endpoint(lambda request: expired if request.query.get("prefix") == "p/d/" else send(minio, request)) as url:
+        results, _ = module_calls(url, "p", [["read", "/local/d"]], MEMORY_LOCKS)
+    assert "renew the session token" in results[1]["message"], results
+
+
+def test_a_move_with_a_bad_copy_keeps_the_source(minio, tmp_path):
+    put_objects(minio, below("p/from"))
+
+    def store(request):
+        response = send(minio, request)
+        if request.method == "PUT" and request.path.endswith("/to/a.md"):
+            put_objects(minio, {"p/to/a.md": "A"})
+        return response
+
+    with endpoint(store) as url:
+        assert "differs" in ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").stderr
+    assert objects_below(minio, "p/from/") == TREE
+
+
+def test_a_partial_target_is_not_a_finished_move(minio, tmp_path):
+    put_objects(minio, below("p/from"))
+
+    def store(request):  # denies one copy, and the rollback
+        is_denied = request.path.endswith("/to/d/b.md") or request.method == "DELETE"
+        return DENIED if is_denied else send(minio, request)
+
+    with endpoint(store) as url:
+        assert ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").returncode == PERMISSION_DENIED
+    assert any(name.startswith(".ragfs-s3-move") for name in objects_below(minio, "p/to/"))
+    succeeds(*cli(tmp_path, minio, "p"), "rm", "-r", "/local/from")
+    assert "not found" in ragfs(*cli(tmp_path, minio, "p"), "mv", "/local/from", "/local/to").stderr
+
+
 class FailingStore:
     """A proxy's handler that denies the next request for which `matches` is true."""
 
@@ -239,7 +290,8 @@ def test_only_the_same_move_is_resumed(minio, tmp_path):
         def interrupt(name: str) -> None:
             put_objects(minio, below(f"{name}/from"))
             store.matches = is_batch_delete
-            assert "permission denied" in move(f"{name}/from", f"{name}/to")
+            message = move(f"{name}/from", f"{name}/to")
+            assert "permission denied" in message and "repeat the move" in message, message
 
         interrupt("a")
         put_objects(minio, below("a/twin"))

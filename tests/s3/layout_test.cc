@@ -145,10 +145,10 @@ TEST_F(S3Layout, BulkCopyAndRenameNeedOneRequestPerFile) {
   EXPECT_LE(copying, kObjects + 2 * kPages + 1);
   EXPECT_EQ(get(to.back()), "x");
   // Besides the copies: two listings of the source, one of the target, the batch deletes, a probe of both paths, and
-  // the creation and deletion of two move markers.
+  // the creation and deletion of two move markers, one of which is updated once.
   const uint64_t renaming = count_requests([&] { ASSERT_EQ(kind(fs->rename(ctx, P("/copy"), P("/moved"))), "ok"); });
   EXPECT_GE(renaming, kObjects);
-  EXPECT_LE(renaming, kObjects + 4 * kPages + 8);
+  EXPECT_LE(renaming, kObjects + 4 * kPages + 9);
   EXPECT_EQ(fs->glob(ctx, P("/moved"), "*/*", {})->entries.size(), kObjects);
   EXPECT_EQ(names("/"), (std::set<std::string>{"moved", "w"}));
 }

@@ -6,6 +6,7 @@
 // Thread-safety: may be used from any thread. Requests run on the caller's thread.
 #pragma once
 
+#include <cerrno>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -45,9 +46,11 @@ struct PutOptions {
   bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
 
+// Whether a policy denied the request. Invalid or expired credentials do not count: they say nothing about the key.
 template <typename T>
 bool is_denied(const Result<T>& result) {
-  return !result.has_value() && result.error().code == ErrorCode::permission_denied;
+  return !result.has_value() && result.error().code == ErrorCode::permission_denied &&
+         result.error().sys_errno == EACCES;
 }
 
 class Bucket {

@@ -12,9 +12,11 @@
 namespace ragfs::s3 {
 namespace {
 
-// The contents of move markers. They are not empty, because some stores drop empty objects.
+// The contents of move markers. They are not empty, because some stores drop empty objects. Their sizes differ, so a
+// HEAD tells them apart.
 constexpr std::string_view kStartedMarker = "started\n";
 constexpr std::string_view kResumedMarker = "started, resumed\n";
+constexpr std::string_view kCopiedMarker = "copied\n";
 
 // A directory marker is the object "dir/". It is empty or holds one newline.
 bool is_directory_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
@@ -46,6 +48,8 @@ Result<bool> DirectoryMove::is_unfinished() const {
   const Result<std::vector<ListedObject>> source = bucket_.objects_below(call_.ctx, from_);
   if (!source) return std::unexpected(source.error());
   if (std::ranges::count(*source, from_ + marker_name_, &ListedObject::key) > 0) return true;
+  // The source was removed by someone else before the target was complete.
+  if ((*in_target)->size != kCopiedMarker.size()) return false;
   // The source's marker is deleted after its files. If there are files again, this is a new directory.
   return std::ranges::all_of(*source,
                              [&](const ListedObject& object) { return object.key == from_ || is_bookkeeping(object); });
@@ -97,9 +101,23 @@ Result<void> DirectoryMove::create_targets() {
     if (written[i] || may_have_applied(written[i].error())) created_.emplace(directory_markers_[i].key, "");
     if (status && !written[i]) status = std::unexpected(written[i].error());
   }
-  if (!status) return status;
+  return status ? verify_targets() : status;
+}
+
+Result<void> DirectoryMove::verify_targets() const {
   const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
   if (!listed) return std::unexpected(listed.error());
+  std::unordered_map<std::string_view, const Bucket::Copy*> copy_by_target;
+  for (const Bucket::Copy& copy : copies_) copy_by_target.emplace(copy.to, &copy);
+  for (const ListedObject& object : *listed) {
+    const auto it = copy_by_target.find(object.key);
+    if (it == copy_by_target.end()) continue;
+    const Bucket::Copy& copy = *it->second;
+    if (object.size == copy.size && object.etag == created_.at(copy.to)) continue;
+    const Result<bool> same = has_same_content(copy, object);
+    if (!same) return std::unexpected(same.error());
+    if (!*same) return fail(ErrorCode::io, fmt::format("{} differs from {} after the copy", copy.to, copy.from));
+  }
   const auto found = std::ranges::count_if(*listed, [&](const auto& object) { return created_.contains(object.key); });
   if (static_cast<size_t>(found) >= created_.size()) return {};
   return fail(ErrorCode::io,
@@ -151,7 +169,13 @@ Result<bool> DirectoryMove::has_same_content(const Bucket::Copy& copy, const Lis
 }
 
 Result<void> DirectoryMove::copy_remaining() {
-  if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;  // see roll_back()
+  const Result<std::optional<ObjectMeta>> marker = bucket_.head(call_.ctx, to_ + marker_name_);
+  if (!marker) return std::unexpected(marker.error());
+  // Once the source's marker is deleted, only kCopiedMarker lets the move be repeated, so it must stay.
+  const bool was_copied = *marker && (*marker)->size == kCopiedMarker.size();
+  if (!was_copied) {
+    if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;  // see roll_back()
+  }
   if (Result<void> planned = plan(); !planned) return planned;
   if (!copies_.empty() && !moved_.contains(from_ + marker_name_)) {
     return fail(ErrorCode::would_block, fmt::format("{}: another process is cancelling this move; retry later", from_));
@@ -171,7 +195,10 @@ Result<void> DirectoryMove::copy_remaining() {
                             copy.from, copy.to));
   }
   std::erase_if(copies_, [&](const Bucket::Copy& copy) { return existing.contains(copy.to); });
-  std::erase_if(directory_markers_, [&](const Bucket::Put& marker) { return existing.contains(marker.key); });
+  std::erase_if(directory_markers_, [&](const Bucket::Put& put) { return existing.contains(put.key); });
+  if (was_copied && !copies_.empty()) {  // the target is no longer complete
+    if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;
+  }
   return create_targets();
 }
 
@@ -206,7 +233,8 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
 }
 
 Result<void> DirectoryMove::remove_source(const std::vector<ListedObject>& extra) {
-  Result<void> status = remove_known(from_, moved_);
+  Result<void> status = put_move_marker(to_, kCopiedMarker);
+  if (status) status = remove_known(from_, moved_);
   if (status) status = bucket_.remove_objects(call_, extra, /*only_unchanged=*/true);
   return status ? remove_move_marker(to_) : status;
 }

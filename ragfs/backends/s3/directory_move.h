@@ -1,9 +1,9 @@
 // DirectoryMove: moves all objects from one key prefix to another, so that a repeated move finishes an interrupted one.
 //
-// The steps are: create a move marker in the source and one in the target; copy; verify the copies; delete the source;
-// delete the markers. A move marker is a hidden object whose name is a hash of both prefixes. It tells an
-// interrupted move from an unrelated target, even after a crash. Removing either directory removes its marker, and so
-// cancels the move. A repeated move never overwrites an object in the target.
+// The steps are: create a move marker in the source and one in the target; copy; verify the copies; record that in the
+// target's marker; delete the source; delete the markers. A move marker is a hidden object whose name is a hash of both
+// prefixes. It tells an interrupted move from an unrelated target, even after a crash. Removing either directory
+// removes its marker, and so cancels the move. A repeated move never overwrites an object in the target.
 // Thread-safety: used by one thread, which holds the locks of both paths.
 #pragma once
 
@@ -37,8 +37,10 @@ class DirectoryMove {
 
   // Lists the source and fills moved_, copies_ and directory_markers_.
   Result<void> plan();
-  // Creates copies_ and directory_markers_, and verifies them with a listing.
+  // Creates copies_ and directory_markers_, and verifies them.
   Result<void> create_targets();
+  // Checks with a listing that all of created_ exists, and that each copy has the expected size and ETag.
+  Result<void> verify_targets() const;
   // Removes the copies. If that fails, the move stays unfinished.
   void roll_back(bool target_exists);
   Result<void> put_move_marker(const std::string& directory, std::string_view content) const;

@@ -53,6 +53,9 @@ bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string
   if (slash == std::string::npos || slash == 0) return false;
   const Result<S3Response> response = bucket.send(ctx, Bucket::get_request(inner.substr(0, slash), 0, 0));
   if (!response) return false;
+  // A denied GET proves nothing, even if a listing has turned its status into 404.
+  if (response->status != response->http.status) return false;
+  if (!response->ok() && error_of(*response, "GET", bucket.config()).code == ErrorCode::permission_denied) return false;
   // A flat store has no object for a directory. SeaweedFS has one without an ETag, or a marker with this type.
   const bool is_stored = response->is_stored_directory() ||
                          (response->ok() && response->http.header("content-type") == "httpd/unix-directory");
@@ -91,7 +94,7 @@ Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx,
   const std::vector<Bucket::FirstObjects> found = bucket.first_objects(ctx, prefixes, 1);
   for (size_t i = 0; i < prefixes.size(); ++i) {
     // A directory that may not be listed is still an entry of its parent.
-    if (!found[i] && found[i].error().code != ErrorCode::permission_denied) return std::unexpected(found[i].error());
+    if (!found[i] && !is_denied(found[i])) return std::unexpected(found[i].error());
     if (!found[i] || !found[i]->empty()) kept.push_back(prefixes[i]);
   }
   prefixes = std::move(kept);
@@ -123,7 +126,7 @@ std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, 
   for (size_t i = 0; i < keys.size(); ++i) {
     for (const std::string& other : conflicting_keys(keys[i], base.size())) {
       const Result<std::optional<ObjectMeta>>& found = existing[other];
-      if (!found && found.error().code != ErrorCode::permission_denied) {
+      if (!found && !is_denied(found)) {
         results[i] = std::unexpected(found.error());
       } else if (found && *found) {
         results[i] = other.ends_with('/') ? remove_leftover_directory(bucket, call, other)

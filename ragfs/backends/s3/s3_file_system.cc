@@ -126,12 +126,26 @@ Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView
   PathState state;
   if (object) state.object = *object;
   if (below) state.add(directory, *below);
+  state.is_unlisted = !below;
   return state;
 }
 
 Result<S3FileSystem::PathState> S3FileSystem::probe_target(const Context& ctx, PathView path) const {
   Result<PathState> state = probe(ctx, path);
   return is_denied(state) && !path.is_root() ? PathState() : state;
+}
+
+Result<S3FileSystem::PathState> S3FileSystem::probe_move_target(const Context& ctx, PathView path,
+                                                                const PathState& source) const {
+  Result<PathState> state = probe(ctx, path);
+  if (!is_denied(state) || !source.is_unlisted || path.is_root()) return state;
+  // A caller without the permission to list may still move files, if the store confirms that both keys are missing.
+  for (const std::string& key : {*codec_.file_key(path), *codec_.file_key(path) + "/"}) {
+    const Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, key);
+    if (!object) return std::unexpected(object.error());
+    if (*object) return state;
+  }
+  return PathState();
 }
 
 Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path, bool object_exists) const {

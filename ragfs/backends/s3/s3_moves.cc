@@ -169,7 +169,7 @@ FlaggedResult<void> S3FileSystem::replace(const Context& ctx, PathView from, Pat
     if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
     if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
     if (from == to) return {};
-    const Result<PathState> target = probe_target(call.ctx, to);
+    const Result<PathState> target = probe_move_target(call.ctx, to, *source);
     if (!target) return std::unexpected(target.error());
     if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
     return move_file(call, from, to, *source->object);
@@ -194,7 +194,7 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
       return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
     }
     if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-    const Result<PathState> target = source->is_file() ? probe_target(call.ctx, to) : probe(call.ctx, to);
+    const Result<PathState> target = source->is_file() ? probe_move_target(call.ctx, to, *source) : probe(call.ctx, to);
     if (!target) return std::unexpected(target.error());
     if (source->is_file()) {
       if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);

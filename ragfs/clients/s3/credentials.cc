@@ -89,6 +89,11 @@ void CredentialSource::update(State& state, Result<ExpiringCredentials> fetched)
 }
 
 void CredentialSource::renew(Deadline deadline) {
+  {
+    // The origin may be slower than every caller's deadline. A fetch has its own time limit, and can be interrupted.
+    const MutexLock lock(mutex_);
+    if (state_.error && state_.error->code == ErrorCode::timeout) deadline = Deadline::never();
+  }
   Result<ExpiringCredentials> fetched = fetch_(deadline);
   const DeferFork defer_fork;
   const MutexLock lock(mutex_);

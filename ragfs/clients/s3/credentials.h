@@ -1,7 +1,8 @@
 // CredentialSource: holds the credentials that sign S3 requests, and renews them before they expire.
 //
 // There is no background thread. The first caller that finds a renewal due performs it. Other callers continue with
-// the old credentials, and wait only if those have expired.
+// the old credentials, and wait only if those have expired. After a renewal has timed out, the next one ignores its
+// caller's deadline and may take up to a minute.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
