@@ -138,10 +138,13 @@ def kill_during_import(server: Server, models: FakeModels) -> dict[str, str]:
     return files
 
 
-def check_log(server: Server, announcements: list[str]) -> None:
+def check_log(server: Server, announcements: list[str], after_kill: bool = False) -> None:
     """The log has exactly these start-up lines of our module, and no errors."""
     assert re.findall(r"module=ragfs-python/[\d.]+ (.*)", server.log()) == announcements
-    assert re.findall(r".*(?:\bERROR\b|Traceback).*", server.log()) == []
+    assert re.findall(r".*\bERROR\b.*", server.log()) == []
+    # Until the lock of a killed server expires, OpenViking logs each attempt to take it as a warning with a traceback.
+    exceptions = set(re.findall(r"^(?:\w+\.)*(\w+(?:Error|Exception))\b", server.log(), re.MULTILINE))
+    assert exceptions <= ({"LockAcquisitionError"} if after_kill else set())
 
 
 @pytest.mark.parametrize("cache", ["uncached", "cached"])
@@ -177,7 +180,7 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
 
         check_everything()
         server.stop()
-        check_log(server, [announcement])
+        check_log(server, [announcement], after_kill=True)
 
         environment.uninstall()
         if backend == "s3fs":
