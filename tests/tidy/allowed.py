@@ -51,6 +51,7 @@ SLEEPS = {
     "tests/contract/redis_contract_test.cc": "keys expire by the server's clock",
     "tests/plugins/fakes/slow_engine.cc": "simulates a slow engine",
     "tests/plugins/engine_fixture.cc": "polls the state of another process",
+    "ragfs/providers/plugin/offload_disk_test.cc": "polls for a file that the monitor's thread creates",
     "bench/slow_file_system.h": "simulates a slow backend",
 }
 
