@@ -292,6 +292,23 @@ TEST_F(S3Faults, MultipartCopyRestartsWhenTheSourceIsReplaced) {
   }
 }
 
+// The store no longer knows an upload that it has completed, nor one that it has lost.
+TEST_F(S3Faults, MultipartWriteSucceedsOnlyIfTheUploadWasCompleted) {
+  config.part_bytes = 5 << 20;
+  open();
+  const auto write_with_first_completion = [&](const ProxyAction& action, const std::string& data) {
+    proxy.set_handler([action, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
+      if (request.method != "POST" || !request.target.contains("uploadId=")) return ProxyAction();
+      return first->exchange(false) ? action : ProxyAction::status(404, error_body("NoSuchUpload"));
+    });
+    return kind(fs->write(ctx, P("/f"), data, 0, WriteFlag::create));
+  };
+  const std::string stored(6 << 20, 's');
+  EXPECT_EQ(write_with_first_completion({.kind = ProxyAction::Kind::drop_response}, stored), "ok");
+  EXPECT_EQ(write_with_first_completion(ProxyAction::status(500), std::string(6 << 20, 'l')), "network");
+  EXPECT_TRUE(get("/f") == stored);
+}
+
 // A rename that fails while copying leaves the source intact and removes the partial target.
 TEST_F(S3Faults, FailedRenameLosesNothing) {
   open();

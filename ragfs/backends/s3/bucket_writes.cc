@@ -6,7 +6,9 @@
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/hierarchy.h"
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clients/s3/signature.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -49,6 +51,13 @@ void add_conditions(const PutOptions& options, S3Request& request) {
   request.conditions_are_optional = options.may_drop_condition;
   if (options.only_new) headers.emplace_back("if-none-match", "*");
   if (!options.only_if_etag.empty()) headers.emplace_back("if-match", fmt::format("\"{}\"", options.only_if_etag));
+}
+
+// The ETag that S3 gives to an object that consists of these parts.
+std::string multipart_etag(const std::vector<std::string>& part_etags) {
+  std::string digests;
+  for (const std::string& etag : part_etags) digests += from_hex(etag).value_or(etag);
+  return fmt::format("{}-{}", md5_hex(digests), part_etags.size());
 }
 
 }  // namespace
@@ -100,10 +109,15 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
       return response;
     }
     if (response && response->status == 404 && response->has_unknown_attempt) {
-      // An earlier attempt completed the upload, but its response was lost. For a conditional write, status 412 makes
-      // resolve_write() check the write ID.
+      // Either an earlier attempt completed the upload, or the store has lost it. For a conditional write, status 412
+      // makes resolve_write() check the write ID.
       response->status = sent.id.empty() ? 200 : 412;
-      return response;
+      if (!sent.id.empty()) return response;
+      sent.meta.etag = multipart_etag(*etags);
+      const Result<std::optional<ObjectMeta>> current = parse_head(group.run(head_request(upload.key)));
+      if (current && *current && (*current)->etag == sent.meta.etag) return response;
+      return fail(ErrorCode::network,
+                  fmt::format("s3 PUT {}: cannot confirm that the upload was completed; repeat it", upload.key));
     }
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
