@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "ragfs/base/interrupt.h"
 #include "tests/s3/s3_fixture.h"
 
 namespace ragfs::s3_test {
@@ -307,6 +308,25 @@ TEST_F(S3Faults, MultipartWriteSucceedsOnlyIfTheUploadWasCompleted) {
   EXPECT_EQ(write_with_first_completion({.kind = ProxyAction::Kind::drop_response}, stored), "ok");
   EXPECT_EQ(write_with_first_completion(ProxyAction::status(500), std::string(6 << 20, 'l')), "network");
   EXPECT_TRUE(get("/f") == stored);
+}
+
+TEST_F(S3Faults, IgnoresTheResponseToAnInterruptedRequest) {
+  config.max_parallel = 1;
+  config.part_bytes = 5 << 20;
+  open();
+  const auto part_arrived = std::make_shared<OneShotEvent>();
+  const auto interrupted = std::make_shared<OneShotEvent>();
+  proxy.set_handler([=](const ProxyRequest& request) {
+    if (!request.target.contains("partNumber=1&")) return ProxyAction();
+    part_arrived->set();
+    (void)interrupted->wait_until(Deadline::in_ms(10'000));
+    return ProxyAction::status(500);
+  });
+  const InterruptScope scope([&] {
+    if (part_arrived->is_set()) interrupted->set();
+    return interrupted->is_set();
+  });
+  EXPECT_EQ(kind(fs->write(ctx, P("/f"), std::string(6 << 20, 'x'), 0, WriteFlag::create)), "timeout");
 }
 
 // A rename that fails while copying leaves the source intact and removes the partial target.

@@ -441,7 +441,13 @@ Result<S3Response> RequestGroup::wait(size_t id) {
     // At the concurrency limit, a due request cannot be sent until another one finishes.
     const bool full = in_flight_ >= max_parallel();
     const Deadline until = next_interrupt_check(full ? deadline_ : Deadline::at_ns(next_due_ns()));
-    for (auto& done : session_->wait(until)) finish(*pending_.at(done.id), std::move(done.response));
+    for (auto& done : session_->wait(until)) {
+      if (const auto found = pending_.find(done.id); found != pending_.end()) {
+        finish(*found->second, std::move(done.response));
+      } else {
+        --in_flight_;  // an interrupted wait() has abandoned this request
+      }
+    }
     send_due();
   }
   Result<S3Response> result = *std::move(pending.result);
