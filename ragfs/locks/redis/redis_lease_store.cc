@@ -260,6 +260,7 @@ void RedisLeaseStore::release_later(const std::vector<std::string>& paths, const
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   for (const std::string& path : paths) {
+    if (find(path, owner) != nullptr) continue;  // another lease of this owner still needs the token
     if (pending_releases_.size() < kMaxPendingReleases) pending_releases_.push_back({path, owner, now_ns});
   }
 }

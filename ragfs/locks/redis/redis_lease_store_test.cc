@@ -109,6 +109,19 @@ TEST_F(RedisLeaseStoreTest, RetriesFailedRelease) {
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 
+TEST_F(RedisLeaseStoreTest, FailedAcquireKeepsATokenThatTheOwnerHolds) {
+  const std::vector<LockRequest> requests = {{"/local/a/f", false, {}}};
+  ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
+  ASSERT_TRUE(ours_.park(requests, "us"));
+  server_.pause();
+  EXPECT_FALSE(ours_.acquire(requests, "us").has_value());
+  server_.resume();
+  ours_.stop_renewing(requests, "us");
+  server_.cli({"HSET", kHash, "/local/a/f", fmt::format("us:{}:E", Clock::system().wall_ns() - 10 * kNsPerSec)});
+  ours_.renew_all(std::atomic<bool>(false));
+  EXPECT_EQ(server_.cli({"EXISTS", kHash}), "1");
+}
+
 TEST_F(RedisLeaseStoreTest, RejectsHandoffThatClaimsTooMuch) {
   ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   const auto handoff = [](const LockRequest& claim) { return LockHandoff{"", "us", {"/local/a/f"}, {claim}}; };
