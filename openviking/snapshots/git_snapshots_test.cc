@@ -76,6 +76,17 @@ TEST_F(GitSnapshotsTest, ReadsPackedObjects) {
   EXPECT_EQ(git().show_file(kBranch, "notes/a.md", 2).error().type, "AGFSResourceExhaustedError");
 }
 
+TEST_F(GitSnapshotsTest, ReadsThePackedCopyOfATruncatedObject) {
+  put("a.md", "one");
+  ASSERT_TRUE(commit().has_value());
+  std::ofstream(dir_ / "acme/HEAD") << "ref: refs/heads/main\n";
+  ASSERT_EQ(redis_test::run_program({"git", "--git-dir=" + (dir_ / "acme"), "repack", "-adq"}), 0);
+  const std::filesystem::path file = object_file(*hash_object("blob", "one"));
+  std::filesystem::create_directories(file.parent_path());
+  std::ofstream(file) << encode_loose_object("blob", "one")->substr(0, 5);
+  EXPECT_EQ(git().show_file(kBranch, "a.md", UINT64_MAX).value().content, "one");
+}
+
 TEST_F(GitSnapshotsTest, CommitReplacesAnObjectThatAPowerFailureTruncated) {
   const std::filesystem::path file = object_file(*hash_object("blob", "one"));
   std::filesystem::create_directories(file.parent_path());

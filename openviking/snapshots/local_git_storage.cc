@@ -75,6 +75,10 @@ class LocalGitStorage final : public GitStorage {
       const int error = read_whole_file(files_, path, stored);
       if (error < 0 && error != -ENOENT) return object_store_error(describe_errno(path, error));
       auto object = error == 0 ? decode_loose_object(oid, stored, max_bytes) : read_packed_object(oid, max_bytes);
+      if (!object && error == 0) {
+        // A power failure may have truncated a new loose copy of a packed object.
+        if (auto packed = read_packed_object(oid, max_bytes)) object = std::move(packed);
+      }
       if (!object) return std::unexpected(std::move(object.error()));
       objects.push_back(*std::move(object));
     }
