@@ -121,8 +121,8 @@ int serve(const std::string& file) {
     ::kill(self, SIGUSR1);
   }).detach();
   std::thread([self] {  // detects a disconnect even if every worker hangs in the engine
-    char byte = 0;
-    while (::recv(kSocket, &byte, 1, MSG_PEEK | MSG_DONTWAIT) != 0) ::poll(nullptr, 0, 200);
+    pollfd watched{.fd = kSocket, .events = POLLRDHUP, .revents = 0};  // reported even if frames are still queued
+    while (::poll(&watched, 1, -1) <= 0) ::poll(nullptr, 0, 200);
     ::kill(self, SIGUSR1);
   })
       .detach();
