@@ -2,10 +2,8 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
-#include <atomic>
-
+#include "ragfs/base/random.h"
 #include "ragfs/cache/recovery/sealed_record.h"
 
 namespace ragfs {
@@ -75,11 +73,10 @@ std::vector<HotKeysOfBackend> HotKeysFile::read() const {
 }
 
 Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) const {
-  static std::atomic<uint64_t> counter{0};  // keeps the names of concurrent writers distinct
   PosixFiles& files = directory_.files();
   const Result<OwnedFd> directory = directory_.open();
   if (!directory) return std::unexpected(directory.error());
-  const std::string temp = fmt::format("{}.{}.{}.new", kHotKeysFileName, ::getpid(), counter.fetch_add(1));
+  const std::string temp = fmt::format("{}.{}.new", kHotKeysFileName, random_u64());
   const std::string file_path = directory_.path() + "/" + kHotKeysFileName;
   OwnedFd fd(files, retry_interrupted([&] {
                return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,

@@ -1,13 +1,12 @@
 #include "ragfs/cache/recovery/last_writer_record.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <array>
-#include <atomic>
 
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/random.h"
 #include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/recovery/sealed_record.h"
 #include "ragfs/clock.h"
@@ -43,10 +42,8 @@ Result<uint64_t> location_of(PosixFiles& files, const OwnedFd& directory, const 
   return location_of(files, file.get(), *outer);
 }
 
-std::string temp_name() {
-  static std::atomic<uint64_t> counter{0};  // keeps the names of concurrent writers distinct
-  return fmt::format("witness.{}.{}.new", ::getpid(), counter.fetch_add(1));
-}
+// Random, because a killed run may have left its file, and in a container every run has the same process ID.
+std::string temp_name() { return fmt::format("witness.{}.new", random_u64()); }
 
 }  // namespace
 
