@@ -329,6 +329,20 @@ TEST_F(S3Faults, IgnoresTheResponseToAnInterruptedRequest) {
   EXPECT_EQ(kind(fs->write(ctx, P("/f"), std::string(6 << 20, 'x'), 0, WriteFlag::create)), "timeout");
 }
 
+TEST_F(S3Faults, MultipartCopyKeepsTheContentType) {
+  config.detect_content_type = true;
+  config.max_single_copy_bytes = 5 << 20;
+  open();
+  put("/large.json", std::string(6 << 20, ' '));
+  const auto has_type = std::make_shared<std::atomic<bool>>(false);
+  proxy.set_handler([=](const ProxyRequest& request) {
+    if (request.target.contains("?uploads")) *has_type = request.head.contains("content-type: application/json");
+    return ProxyAction();
+  });
+  ASSERT_EQ(kind(fs->copy(ctx, P("/large.json"), P("/copy.json"))), "ok");
+  EXPECT_TRUE(has_type->load());
+}
+
 // A rename that fails while copying leaves the source intact and removes the partial target.
 TEST_F(S3Faults, FailedRenameLosesNothing) {
   open();

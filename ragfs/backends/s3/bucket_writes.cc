@@ -454,8 +454,12 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
     return request;
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
+  // Unlike a single copy, an upload does not inherit the content type.
+  const Result<S3Response> source = send(call.ctx, head_request(copy.from));
+  if (!source) return std::unexpected(source.error());
+  const PutOptions options{.content_type = std::string(source->ok() ? source->http.header("content-type") : "")};
   std::vector<SentWrite> sent;
-  sent.push_back(send_upload(call, {copy.to, copy.size, parts, part}, {}));
+  sent.push_back(send_upload(call, {copy.to, copy.size, parts, part}, options));
   PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
   if (!result) return std::unexpected(std::move(result.error()));
   if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
