@@ -188,7 +188,14 @@ py::object metrics(BoundClient& self) {
   out.gauge("lock_stale", 0.0);
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
-  for (const MountOperations& stats : by_plugin(value_or_throw(self.client->mounts().stats(std::nullopt)))) {
+  std::vector<MountOperations> mounts = value_or_throw(self.client->mounts().stats(std::nullopt));
+  for (MountOperations& mount : mounts) {
+    for (OperationSnapshot& operation : mount.operations) {
+      // Like its buckets, the sum of a histogram covers only the timed calls.
+      if (operation.timed < operation.count) operation.total_ns = operation.avg_ns * operation.timed;
+    }
+  }
+  for (const MountOperations& stats : by_plugin(std::move(mounts))) {
     for (const ReportedOperation& reported : kReportedOperations) {
       const OperationSnapshot sum = snapshot_of(stats, reported.operation);
       out.histogram("ragfs_operation_duration_seconds", labels({{"operation", reported.name}, {"plugin", stats.type}}),
