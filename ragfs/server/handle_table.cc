@@ -119,8 +119,10 @@ Result<HandleInfo> HandleTable::renew(size_t owner, int64_t id, int64_t lease_s)
   const MutexLock lock(mutex_);
   const auto entry = find(owner, id);
   if (!entry) return std::unexpected(entry.error());
+  const bool in_use = (*entry)->expires_monotonic_ns == INT64_MAX;
   (*entry)->info.lease_s = lease_s;
   renew(**entry);
+  if (in_use) (*entry)->expires_monotonic_ns = INT64_MAX;  // see use()
   return (*entry)->info;
 }
 
