@@ -76,7 +76,10 @@ class TreeCopy {
     Progress progress(session_.console(), "copying", entries->size());
     for (size_t i = 0; i < entries->size(); ++i) {
       const TreeEntry& entry = (*entries)[i];
-      const bool has_children = i + 1 < entries->size() && (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/");
+      // An unreadable child is not copied, so it would not create its parent.
+      const bool has_children = i + 1 < entries->size() &&
+                                (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/") &&
+                                !unreadable_.contains((*entries)[i + 1].path);
       code = first_failure(code, add_entry(entry, to, has_children));
       if (pending_.size() == kBatchSize) code = first_failure(code, copy_pending(progress));
       if (entry.info.is_dir()) progress.advance(1, 0);

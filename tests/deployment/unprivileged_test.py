@@ -48,6 +48,15 @@ def test_a_copy_reports_what_it_omits(tmp_path):
     assert os.listdir(tmp_path / "data/b") == ["open.md"]
 
 
+def test_a_copy_keeps_a_directory_whose_only_child_is_unreadable(tmp_path):
+    make_volume(tmp_path)
+    write_files(tmp_path / "data", {"z/parent/closed/f.md": "needle\n"})
+    (tmp_path / "data/z/parent").chmod(0o755)
+    (tmp_path / "data/z/parent/closed").chmod(0o700)
+    result = ragfs("--root", tmp_path / "data", "cp", "-r", "/z", "/b", **NOBODY)
+    assert result.returncode == PERMISSION_DENIED and os.listdir(tmp_path / "data/b/parent") == []
+
+
 def test_http_reports_skipped_paths():
     def skipped(reply):
         assert reply["skipped_count"] == len(reply["skipped"])
