@@ -153,7 +153,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   }
   if (state == PGRES_POLLING_FAILED) {
     const std::string why = trimmed(PQerrorMessage(connection.get()));
-    const bool denied = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
+    const bool denied = why.contains("authentication") || why.contains("role \"");
     const bool absent =
         why.contains("does not exist") || why.contains("no such database");  // the second is PgBouncer's
     const ErrorCode code = denied ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
