@@ -168,8 +168,9 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
       print_cache(console, instance.cache_report());
       print_next_steps(session);
     }
-    if (cold.failed + warm.failed == 0) return ExitCode::ok;
-    console.warn("tour", fmt::format("{} could not be read", format_quantity(cold.failed, "file", "files")));
+    const uint64_t failed = std::max(cold.failed, warm.failed);
+    if (failed == 0) return ExitCode::ok;
+    console.warn("tour", fmt::format("{} could not be read", format_quantity(failed, "file", "files")));
     return ExitCode::io;
   });
 }
