@@ -182,11 +182,13 @@ class Digest {
  public:
   explicit Digest(bool md5) : md5_(md5), context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
     if (md5_) {
-      EVP_DigestInit_ex(context_.get(), EVP_md5(), nullptr);
+      available_ = context_ != nullptr && EVP_DigestInit_ex(context_.get(), EVP_md5(), nullptr) == 1;
     } else {
       XXH3_128bits_reset(&xxh3_);
     }
   }
+  // False if OpenSSL has no MD5, as in FIPS mode.
+  bool available() const { return available_; }
   void add(std::string_view bytes) {
     if (md5_) {
       EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size());
@@ -205,6 +207,7 @@ class Digest {
 
  private:
   const bool md5_;
+  bool available_ = true;
   std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context_;
   XXH3_state_t xxh3_;
 };
@@ -224,6 +227,7 @@ HttpResponse digest(Services& services, Call& call) {
   if (info->is_dir()) return error_reply({ErrorCode::is_a_directory, path->text()});
   FileSource source(services, call.context, *path, 0, std::nullopt);
   const auto hasher = std::make_unique<Digest>(*algorithm == "md5");
+  if (!hasher->available()) return error_reply({ErrorCode::not_supported, "OpenSSL does not provide md5; use xxh3"});
   while (true) {
     if (call.context.should_stop()) return error_reply({ErrorCode::timeout, path->text()});
     const auto part = source.next();
