@@ -152,7 +152,7 @@ Result<TlsStream::Progress> TlsStream::to_progress(int result, std::string_view 
     default: break;
   }
   const long verified = SSL_get_verify_result(ssl_);
-  if (verified != X509_V_OK) {
+  if (verified != X509_V_OK && SSL_get_verify_mode(ssl_) != SSL_VERIFY_NONE) {
     ERR_clear_error();
     return fail(ErrorCode::unavailable, fmt::format("TLS {}: the server's certificate was rejected: {}", operation,
                                                     X509_verify_cert_error_string(verified)));
