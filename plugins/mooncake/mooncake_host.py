@@ -97,6 +97,8 @@ class Server:
                     self.reader_lock.release()
             if not self.call_starts:
                 self.busy.clear()
+                if self.call_starts:  # a call began just before clear() and saw `busy` still set
+                    self.busy.set()
 
     def work(self) -> None:
         me = threading.get_ident()
