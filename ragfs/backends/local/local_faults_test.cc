@@ -191,6 +191,18 @@ TEST_F(LocalFaults, ListingOmitsConcurrentlyRemovedEntry) {
   EXPECT_EQ(names("/d"), std::set<std::string>{"f"});
 }
 
+TEST_F(LocalFaults, RemovalDoesNotFollowALinkThatReplacesASubdirectory) {
+  make_tree(root);
+  files.add(Fault("openat2").on("t/sub").run([&] {
+    host::rename(root / "t/sub", root / "moved");
+    host::create_symlink("../d", root / "t/sub");
+  }));
+  EXPECT_EQ(kind(fs->remove_all(ctx, P("/t"))), "ok");
+  EXPECT_TRUE(host::exists(root / "moved/b"));
+  EXPECT_FALSE(host::exists(root / "t"));
+  EXPECT_EQ(get("/d/f"), "old content");
+}
+
 TEST_F(LocalFaults, RemovedRootIsAnIoError) {
   host::remove_all(root);
   EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io");

@@ -45,6 +45,14 @@ std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to
   }
 }
 
+// Returns `path` with the symlinks among its ancestors resolved. `entry` is its directory entry.
+Result<Path> resolve_ancestors(const LocalPaths& paths, const Context& ctx, PathView path, const NamedEntry& entry) {
+  if (!entry.via_symlink) return Path(path);
+  const Result<Path> parent = paths.real_path(ctx, path.parent());
+  if (!parent) return parent;
+  return Path::join(*parent, entry.name);
+}
+
 }  // namespace
 
 bool LocalFileSystem::is_stale_temp(int dir_fd, const char* name) const {
@@ -161,7 +169,9 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
     for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
       int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // does not follow links
       if (result == -EISDIR) {
-        if (auto emptied = remove_children(call, path); !emptied && emptied.error().code != ErrorCode::not_found)
+        const Result<Path> real = resolve_ancestors(paths_, call.ctx, path, *entry);
+        if (!real) return std::unexpected(real.error());
+        if (auto emptied = remove_children(call, *real); !emptied && emptied.error().code != ErrorCode::not_found)
           return emptied;
         result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
       }
@@ -175,7 +185,8 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
 }
 
 // Processes one directory at a time and opens it by path, so a tree of any depth or size needs only one descriptor.
-// Symlinks are unlinked like files, not descended into.
+// Symlinks are unlinked like files, not descended into. `path` contains none, so a symlink in the path of a directory
+// has replaced it concurrently and may lead out of the tree. Such a directory counts as removed.
 Result<void> LocalFileSystem::remove_children(TrackedCall& call, PathView path) {
   std::vector<Path> pending{Path(path)};  // a stack; a directory is removed after its subdirectories
   while (!pending.empty()) {
@@ -192,9 +203,13 @@ Result<void> LocalFileSystem::remove_children(TrackedCall& call, PathView path) 
     }
     pending.pop_back();
     if (pending.empty()) return {};
-    auto removed = remove_entry(call, dir_path);
-    if (removed || removed.error().code == ErrorCode::not_found) continue;
-    if (removed.error().code != ErrorCode::directory_not_empty) return std::unexpected(std::move(removed.error()));
+    auto entry = open_parent_of_existing(paths_, call, dir_path);
+    if (!entry && entry.error().code != ErrorCode::not_found) return std::unexpected(std::move(entry.error()));
+    if (!entry || entry->via_symlink) continue;
+    const int result =
+        retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, entry->name.c_str(), AT_REMOVEDIR); });
+    if (result == 0 || result == -ENOENT || result == -ENOTDIR) continue;
+    if (result != -ENOTEMPTY && result != -EEXIST) return fail_errno(result, dir_path);
     pending.push_back(dir_path);  // an entry was added concurrently; retry
     if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
   }
@@ -204,6 +219,7 @@ Result<void> LocalFileSystem::remove_children(TrackedCall& call, PathView path) 
 Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs) {
   auto opened = paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY);
   if (!opened) return std::unexpected(std::move(opened.error()));
+  if (opened->via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
   const int dir_fd = opened->fd.get();
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
   while (true) {
