@@ -29,8 +29,12 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   if (!before) return true;
   ++report.objects;
   const Result<std::string> expected = read_backend(ctx, path, kind);
-  if (!expected) ++report.unreadable;
-  if (!expected || before->envelope.payload == *expected) return true;
+  const bool removed = !expected && kind == ObjectKind::file && expected.error().code == ErrorCode::not_found;
+  if (!expected && !removed) {
+    ++report.unreadable;
+    return true;
+  }
+  if (expected && before->envelope.payload == *expected) return true;
   const std::optional<CacheHit> after = reader_.lookup(target.at, kind, ctx.deadline).hit;
   if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
   ++report.mismatches;
@@ -63,6 +67,10 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
   if (!mount_.serves(path)) return {};
   const Result<FileInfo> top =
       path.is_root() ? Result<FileInfo>(FileInfo{.kind = FileKind::directory}) : mount_.backend().stat(ctx, path);
+  if (!top && top.error().code == ErrorCode::not_found && !verify_entry(ctx, path, ObjectKind::file, report)) {
+    ++report.scanned_paths;
+    return writes_.invalidate(ctx, path);
+  }
   if (!top) return std::unexpected(top.error());
   if (!top->is_dir()) {
     ++report.scanned_paths;
