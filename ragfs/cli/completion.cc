@@ -113,7 +113,8 @@ _ragfs() {{
     return
   fi
   if [ "$command" = check ]; then mapfile -t COMPREPLY < <(compgen -f -- "$word"); return; fi
-  mapfile -t COMPREPLY < <(ragfs "${{where[@]}}" complete-paths "$word" 2>/dev/null)
+  mapfile -t COMPREPLY < <(ragfs "${{where[@]}}" complete-paths "${{word//\\/}}" 2>/dev/null |
+    while IFS= read -r name; do printf '%q\n' "$name"; done)
   [[ "${{COMPREPLY[0]}}" == */ ]] && compopt -o nospace
 }}
 complete -F _ragfs ragfs

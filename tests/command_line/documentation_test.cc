@@ -222,6 +222,11 @@ class Completion : public CommandLineTest {
   }
 };
 
+TEST_F(Completion, QuotesStoredNames) {
+  dir_.write("odd/a b;c", "x\n");
+  EXPECT_EQ(completions("ragfs --root . cat /odd/a"), std::set<std::string>{R"(/odd/a\ b\;c)"});
+}
+
 TEST_F(Completion, CompletesCommandsOptionsAndPaths) {
   const std::set<std::string> first = completions("ragfs ");
   for (const std::string& name : all_commands()) {
