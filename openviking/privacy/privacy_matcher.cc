@@ -37,8 +37,9 @@ ClientResult<std::unique_ptr<PrivacyMatcher>> PrivacyMatcher::compile(
     matcher->references_.emplace(secret, std::move(names));
   }
   if (pattern.empty()) return matcher;
+  // Not Latin-1: in that mode, RE2 (2022-06) misses alternatives that begin with the same non-ASCII byte.
   re2::RE2::Options options;
-  options.set_encoding(re2::RE2::Options::EncodingLatin1);  // match raw bytes
+  options.set_encoding(re2::RE2::Options::EncodingUTF8);
   options.set_longest_match(true);
   options.set_log_errors(false);
   options.set_max_mem(kMaxProgramBytes);

@@ -43,3 +43,16 @@ print("done")
 
 def test_references_and_delimiters_are_not_secrets():
     assert run_python("-c", CALLS) == "done"
+
+
+COMMON_PREFIXES = r"""
+import ragfs_python
+for secrets in (["\u5bc6\u78011", "\u5bc6\u78012"], ["\u4e2d", "\u4e01"], ["cl\u00e9", "cl\u00e9s"], ["\0a", "\0b"]):
+    matcher = ragfs_python.PrivacyMatcher({secret: [f"R{number}"] for number, secret in enumerate(secrets)})
+    assert matcher.sanitize(" ".join(secrets))[0] == "R0 R1", ascii(secrets)
+print("done")
+"""
+
+
+def test_secrets_with_a_common_non_ascii_prefix_are_replaced():
+    assert run_python("-c", COMMON_PREFIXES) == "done"
