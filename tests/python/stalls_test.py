@@ -55,5 +55,9 @@ def test_silent_redis(redis):
     run_scenario("interrupt_redis", redis.port)
 
 
+def test_redis_that_is_silent_from_the_start():
+    run_scenario("interrupt_connecting_to_redis", None)
+
+
 def test_redis_queue_is_created_despite_a_lost_reply(redis):
     run_scenario("lose_the_reply_to_mkdir", redis.port)

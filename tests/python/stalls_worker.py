@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -252,6 +253,12 @@ def interrupt_redis(port: int) -> None:
     assert wait_until(lambda: not isinstance(client.read_many(["/queue/first/size"])[0], Exception))
     assert client.pathlock_is_locked({}, "/local/a/f"), "the abandoned request has taken the lock"
     client.pathlock_acquire_exact({}, "/local/a/f")
+
+
+def interrupt_connecting_to_redis(_) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        redis = {"endpoints": [f"redis://127.0.0.1:{silent.getsockname()[1]}"], "connect_timeout_ms": 20_000}
+        expect_interrupt(new_client, cache={"enabled": True, "provider": "redis", "redis": redis})
 
 
 def lose_the_reply_to_mkdir(port: int) -> None:

@@ -151,6 +151,11 @@ void NodePool::start_opening_locked() {
 }
 
 void NodePool::open_one() {
+  // close() joins this thread, and must not wait for a silent server.
+  const InterruptScope until_closed([this] {
+    MutexLock lock(mutex_);
+    return closed_;
+  });
   Result<std::shared_ptr<Connection>> opened = open_any(Deadline::in_ms(context_.config.connect_timeout_ms));
   bool reconnected = false;
   if (opened) {
