@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cstdlib>
 #include <filesystem>
 #include <nlohmann/json.hpp>
@@ -241,12 +242,22 @@ class Translator {
     }
   }
 
+  // OpenViking has no upper limits. The Python module reduces a larger value, so it is no error here either.
+  void reduce_to_limit(Node& value, int64_t limit) {
+    int64_t number = 0;
+    const char* const end = value.text.data() + value.text.size();
+    if (std::from_chars(value.text.data(), end, number).ptr != end || number <= limit) return;
+    report_.add_warning(value.line, value.origin, fmt::format("is reduced from {} to the limit of {}", number, limit));
+    value.text = std::to_string(limit);
+  }
+
   void add_cachefs_keys(const Node& cachefs, Node& out) {
     for (const NodeEntry& entry : cachefs.entries) {
       const std::string origin = "storage.agfs.cachefs." + entry.key;
       if (entry.key == "max_file_size_bytes" || entry.key == "bypass_prefixes") {
         Node value = entry.value;
         value.origin = origin;
+        if (entry.key == "max_file_size_bytes") reduce_to_limit(value, int64_t{1} << 30);
         if (entry.key == "bypass_prefixes" && std::ranges::all_of(value.items, is_string)) add_mount_point(value);
         put(out, entry.key, std::move(value));
       } else if (entry.key == "traversal_mode") {
@@ -287,6 +298,11 @@ class Translator {
       Node value = entry.value;
       value.origin = "cache.params." + entry.key;
       if (provider == "dynamic" && !value.text.starts_with('/')) error(value, value.origin, "must be an absolute path");
+      if (provider == "redis") {
+        if (entry.key == "pool_size") reduce_to_limit(value, 1024);
+        if (entry.key == "connect_timeout_ms" || entry.key == "command_timeout_ms") reduce_to_limit(value, 60'000);
+        if (entry.key == "default_ttl_seconds") reduce_to_limit(value, 315'360'000);
+      }
       ttl_given = ttl_given || entry.key == "default_ttl_seconds";
       if (entry.key == "default_ttl_seconds" || entry.key == "sdk_concurrency") {
         put(out, entry.key, std::move(value));

@@ -69,6 +69,22 @@ TEST(OvConf, TranslatesCompleteFile) {
   EXPECT_EQ(config->log.level, "warn");
 }
 
+TEST(OvConf, ReducesLargeValuesAsThePythonModuleDoes) {
+  const char* const text = R"({
+    "storage": {"agfs": {"cachefs": {"backend": "cache", "max_file_size_bytes": 4294967296},
+                         "pathlock": {"provider": "memory"}}},
+    "cache": {"provider": "redis", "params": {"endpoints": ["redis://127.0.0.1:6379"], "pool_size": 2000,
+              "connect_timeout_ms": 100000, "command_timeout_ms": 120000, "default_ttl_seconds": 1000000000}}})";
+  const auto config = parse_config(text, "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->warnings.size(), 5u);
+  EXPECT_EQ(config->cache.max_file_size_bytes, 1u << 30);
+  EXPECT_EQ(config->cache.redis.pool_size, 1024);
+  EXPECT_EQ(config->cache.redis.connect_timeout_ms, 60'000);
+  EXPECT_EQ(config->cache.effective_operation_timeout_ms(), 60'000);
+  EXPECT_EQ(config->cache.default_ttl_seconds, 315'360'000);
+}
+
 TEST(OvConf, EmptyObjectUsesOpenVikingDefaults) {
   const auto config = parse_config("{}", "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
