@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "ragfs/base/interrupt.h"
 #include "tests/s3/s3_fixture.h"
 
 namespace ragfs::s3_test {
@@ -290,6 +291,56 @@ TEST_F(S3Faults, MultipartCopyRestartsWhenTheSourceIsReplaced) {
     EXPECT_TRUE(get("/copy") == replacement);
     proxy.set_handler({});
   }
+}
+
+// The store no longer knows an upload that it has completed, nor one that it has lost.
+TEST_F(S3Faults, MultipartWriteSucceedsOnlyIfTheUploadWasCompleted) {
+  config.part_bytes = 5 << 20;
+  open();
+  const auto write_with_first_completion = [&](const ProxyAction& action, const std::string& data) {
+    proxy.set_handler([action, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
+      if (request.method != "POST" || !request.target.contains("uploadId=")) return ProxyAction();
+      return first->exchange(false) ? action : ProxyAction::status(404, error_body("NoSuchUpload"));
+    });
+    return kind(fs->write(ctx, P("/f"), data, 0, WriteFlag::create));
+  };
+  const std::string stored(6 << 20, 's');
+  EXPECT_EQ(write_with_first_completion({.kind = ProxyAction::Kind::drop_response}, stored), "ok");
+  EXPECT_EQ(write_with_first_completion(ProxyAction::status(500), std::string(6 << 20, 'l')), "network");
+  EXPECT_TRUE(get("/f") == stored);
+}
+
+TEST_F(S3Faults, IgnoresTheResponseToAnInterruptedRequest) {
+  config.max_parallel = 1;
+  config.part_bytes = 5 << 20;
+  open();
+  const auto part_arrived = std::make_shared<OneShotEvent>();
+  const auto interrupted = std::make_shared<OneShotEvent>();
+  proxy.set_handler([=](const ProxyRequest& request) {
+    if (!request.target.contains("partNumber=1&")) return ProxyAction();
+    part_arrived->set();
+    (void)interrupted->wait_until(Deadline::in_ms(10'000));
+    return ProxyAction::status(500);
+  });
+  const InterruptScope scope([&] {
+    if (part_arrived->is_set()) interrupted->set();
+    return interrupted->is_set();
+  });
+  EXPECT_EQ(kind(fs->write(ctx, P("/f"), std::string(6 << 20, 'x'), 0, WriteFlag::create)), "timeout");
+}
+
+TEST_F(S3Faults, MultipartCopyKeepsTheContentType) {
+  config.detect_content_type = true;
+  config.max_single_copy_bytes = 5 << 20;
+  open();
+  put("/large.json", std::string(6 << 20, ' '));
+  const auto has_type = std::make_shared<std::atomic<bool>>(false);
+  proxy.set_handler([=](const ProxyRequest& request) {
+    if (request.target.contains("?uploads")) *has_type = request.head.contains("content-type: application/json");
+    return ProxyAction();
+  });
+  ASSERT_EQ(kind(fs->copy(ctx, P("/large.json"), P("/copy.json"))), "ok");
+  EXPECT_TRUE(has_type->load());
 }
 
 // A rename that fails while copying leaves the source intact and removes the partial target.
