@@ -11,7 +11,7 @@ constexpr size_t kPrefetchBytes = 1024;
 
 PyTypeObject* client_type = nullptr;  // set once during module initialization
 
-// Like py::cast, but avoids its type lookup on each call. Returns nullptr if __init__ has not run.
+// Like py::cast, but avoids its type lookup, except for subclasses. Returns nullptr if __init__ has not run.
 const BoundClient* client_of(PyObject* self) {
   if (Py_TYPE(self) != client_type) return py::cast<const BoundClient*>(py::handle(self));
   return static_cast<const BoundClient*>(
@@ -28,11 +28,12 @@ void prefetch(std::string_view data) {
 PyObject* try_read(PyObject* self, PyObject* path) noexcept try {
   const BoundClient* const bound = client_of(self);
   if (bound == nullptr || bound->client == nullptr) return nullptr;
+  // Offset 0 and size 0 select the whole file.
   const auto hit = bound->client->reader().try_read(Context(), text_of(path, "path"), 0, 0);
   if (!hit) return nullptr;
   prefetch(hit->view());
   return bytes_object(hit->view()).release().ptr();
-} catch (...) {
+} catch (...) {  // the fallback repeats the call and reports any error
   PyErr_Clear();
   return nullptr;
 }

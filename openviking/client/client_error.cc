@@ -44,7 +44,8 @@ ClientError os_error(std::string_view action, int sys_errno) {
   return plugin_error(fmt::format("failed to {}: {} (os error {})", action, ::strerror(sys_errno), sys_errno));
 }
 
-// OpenViking answers 403 for AGFSPermissionDeniedError, which would blame its caller for the server's own credentials.
+// True if the storage failed, rather than the request being wrong. This includes permission_denied: OpenViking turns
+// AGFSPermissionDeniedError into HTTP 403, which is misleading when OpenViking's own credentials were rejected.
 bool is_storage_failure(ErrorCode code) {
   return code == ErrorCode::io || code == ErrorCode::network || code == ErrorCode::permission_denied ||
          code == ErrorCode::full;
@@ -82,11 +83,15 @@ std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp 
 }
 
 // Upstream reports a failure of the server or database behind s3fs, sqlfs and queuefs as an internal error.
+// Returns nothing for other failures.
 std::optional<ClientError> translate_server_error(const Error& error, std::string_view plugin, ClientOp op) {
+  // RedisQueueStore puts this prefix on its Redis errors. Upstream raises a timeout for those instead.
   if (plugin == "queuefs" && error.message.starts_with("queues in Redis")) {
     return ClientError{"AGFSTimeoutError", error.text()};
   }
+  // s3fs reports a missing bucket as `config`. mount() passes `other`, so that invalid parameters stay config errors.
   const bool wrong_bucket = plugin == "s3fs" && error.code == ErrorCode::config && op != ClientOp::other;
+  // A path that does not exist in these backends has no errno. ENOENT means that a database's directory is gone.
   const bool missing_file = error.code == ErrorCode::not_found && error.sys_errno == ENOENT;
   // In queuefs, permission_denied without an errno means that a control file is used in the wrong direction.
   const bool misuse = plugin == "queuefs" && error.code == ErrorCode::permission_denied && error.sys_errno == 0;

@@ -45,7 +45,7 @@ enum class ClientOp : uint8_t {
   remove,
   remove_all,
   rename,
-  other
+  other  // no operation-specific translation: mounts, locks, chmod, the source of a copy
 };
 
 // Translates `error` into upstream's exception. `plugin` is the type of the mount, or "" if there is none.

@@ -16,7 +16,7 @@ std::unexpected<ClientError> not_found_error(std::string_view path) {
   return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
 }
 
-// For a stat whose other errors are ignored: the next request to a silent backend would wait just as long again.
+// Callers ignore the errors of a preliminary stat, except a timeout: their next request would wait just as long.
 bool timed_out(const Result<FileInfo>& info) { return !info && info.error().code == ErrorCode::timeout; }
 
 std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
@@ -50,7 +50,8 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
     return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
   });
   if (written) return data.size();
-  // Upstream's encryption, unlike its localfs, has an exception class for this.
+  // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
+  // skips the translation to localfs's AGFSPluginError.
   const bool is_encrypted = location.mount.file_system->traits().reads_whole;
   const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
   return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));

@@ -96,6 +96,7 @@ MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
       permission_dependent_(relative_to_mount(config.permission_dependent_prefixes, mount_path)),
       negative_only_(relative_to_mount(config.negative_only_prefixes, mount_path)),
       no_prefetch_(relative_to_mount(config.no_prefetch_prefixes, mount_path)),
+      // cacheable_ is also empty if all cacheable_prefixes lie outside this mount. Nothing is cached then.
       has_rules_(!config.cacheable_prefixes.empty() || !bypass_.empty() || !permission_dependent_.empty() ||
                  !negative_only_.empty() || !config.bypass_globs.empty()) {
   for (const std::string& glob : config.bypass_globs) {

@@ -15,11 +15,12 @@ namespace ragfs {
 // field.
 std::string field_value_text(const Field& field, const void* owner);
 
-// Calls `visit` for every field that is not a section, in the order of the table, with its full path.
+// Calls `visit` for every field that is not a section, in the order of the table (fields.h), with its full path.
 using FieldVisitor = std::function<void(const std::string& path, const Field& field, const void* owner)>;
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit);
 
-// Returns the configuration as YAML that load_config() accepts. Omits inapplicable_keys().
+// Returns the configuration as YAML that load_config() accepts. Omits the keys that have no effect in this
+// configuration, such as the section of another provider; see inapplicable_keys() in unused_keys.h.
 std::string config_as_yaml(const Config& config);
 // Returns the configuration as JSON, including inapplicable keys.
 std::string config_as_json(const Config& config);

@@ -173,6 +173,7 @@ class Translator {
       value.origin = origin;
       if (entry.key == "access_key") {
         put(out, "access_key_id", std::move(value));
+        // Validation requires a source for the secret. The variable is read only if ov.conf has no secret_key.
         put(out, "secret_access_key_env", scalar("AWS_SECRET_ACCESS_KEY", entry.line, "storage.agfs.s3.secret_key"));
       } else if (entry.key == "use_ssl") {
         put(out, "disable_ssl", scalar(value.text == "true" ? "false" : "true", entry.line, origin));
@@ -207,6 +208,7 @@ class Translator {
     }
     if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
     if (enabled) add_provider(out);
+    // Each of OpenViking's worker processes caches and writes the same files.
     const Node* workers = find_non_null(root_.find("server"), "workers");
     if (workers != nullptr && workers->text != "1") put(out, "shared", scalar("true", workers->line, "server.workers"));
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
@@ -219,7 +221,8 @@ class Translator {
     return out;
   }
 
-  // Each prefix applies below the mount point, as in OpenViking, and as an absolute path, as in the Python module.
+  // Replaces each bypass prefix "/p" in `list` with "/p" and "/local/p". OpenViking matches a prefix relative to the
+  // mount, while RAGFS matches absolute paths. The Python module accepts both forms, so the ragfs command does too.
   static void add_mount_point(Node& list) {
     std::vector<std::string> prefixes;
     for (const Node& item : std::exchange(list.items, {})) prefixes.push_back(item.text);
@@ -311,7 +314,8 @@ class Translator {
     return out;
   }
 
-  // Without a provider in the file, OpenViking uses lock files but this program keeps its default, `memory`.
+  // If ov.conf names no lock provider, OpenViking uses lock files but the ragfs command keeps its default, `memory`.
+  // Locks in Redis may add a `redis` section to `cache_out`.
   Node translate_pathlock(Node& cache_out) {
     const Node* source = find_key(agfs_, "pathlock");
     const std::string prefix = "storage.agfs.pathlock.";
@@ -355,6 +359,7 @@ class Translator {
     const bool has_service = service != nullptr && is_string(*service) && !service->text.empty();
     put(pathlock_out, "service_name",
         scalar(has_service ? service->text : kOpenVikingServiceName, provider_node.line, "service_name"));
+    // The locks take their server from cache.redis, which translate_cache() omits if files are not cached.
     if (cache_out.find("redis") != nullptr) return;
     Node translated = empty_section(cache->line);
     add_provider(translated);
@@ -394,7 +399,7 @@ std::string expand_variables(std::string_view text) {
     const char* value = std::getenv(std::string(text.substr(begin, end - begin)).c_str());
     if (has_braces && !text.substr(end).starts_with('}')) value = nullptr;
     out += value == nullptr ? "$" : value;
-    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);
+    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);  // begin - 1 is the length of the closing brace
   }
   return out += text;
 }

@@ -1,8 +1,11 @@
 // translate_ov_conf(): converts OpenViking's ov.conf to a RAGFS configuration document.
 //
-// Reads service_name, cache, encryption, storage.workspace, storage.agfs.{backend, s3, cachefs, pathlock} and
-// log.level, and ignores the sections that concern only OpenViking. A moved value keeps its line and key name from
-// ov.conf, so that error messages refer to the operator's file.
+// load_config() uses it, so that the ragfs command can open OpenViking's storage. The Python module does not: it reads
+// ov.conf in openviking/client/options.cc.
+//
+// Reads service_name, cache, encryption, storage.workspace, storage.agfs.{backend, s3, cachefs, pathlock},
+// server.workers and log.level, and ignores the sections that concern only OpenViking. A moved value keeps its line and
+// key name from ov.conf (Node::origin), so that error messages refer to the operator's file.
 // Thread safety: may be called from any thread.
 #pragma once
 

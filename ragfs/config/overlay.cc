@@ -28,6 +28,7 @@ class CacheMerger {
     if (out_.provider == "redis") merge_redis(out_.redis, openviking_.redis);
     if (out_.provider != "dynamic") return;
     merge("dynamic.library", out_.dynamic.library, openviking_.dynamic.library);
+    // OpenViking's inline parameters apply unless the file names a parameter file.
     merge("dynamic.params_file", out_.dynamic.given_params, openviking_.dynamic.given_params);
   }
 
@@ -49,7 +50,7 @@ class CacheMerger {
     merge("redis.pool_size", out.pool_size, from.pool_size);
     merge("redis.connect_timeout_ms", out.connect_timeout_ms, from.connect_timeout_ms);
     merge("redis.tls_insecure_skip_verify", out.tls_insecure_skip_verify, from.tls_insecure_skip_verify);
-    // The sources of one password count as one key.
+    // If the file sets any source of a password, none of OpenViking's sources for that password is used.
     if (!is_set("redis.password_env") && !is_set("redis.password_file")) {
       out.password_env = from.password_env;
       out.given_password = from.given_password;

@@ -1,7 +1,13 @@
 // load_overlay(): merges the file that RAGFS_CONFIG names with OpenViking's cache settings, key by key.
 //
-// A key that the file sets takes precedence. Every other key keeps OpenViking's value, as far as it applies to the
-// resulting provider. A file with a cache section turns the cache on, unless it sets `enabled: false`.
+// A file without a cache section leaves OpenViking's settings unchanged. Otherwise:
+// - The cache is on, unless the file sets `enabled: false`.
+// - A key that the file sets takes precedence, except that the two lists of `bypass_prefixes` are joined.
+// - `namespace`, `shared` and `max_file_size_bytes` default to OpenViking's values.
+// - `provider` defaults to OpenViking's only if OpenViking caches files. It may use its provider just for locks or
+//   queues.
+// - If the resulting provider is the same as OpenViking's, the timeout, the TTL and the keys under `redis` or `dynamic`
+//   also default to OpenViking's values, whether or not OpenViking caches files.
 // Thread safety: may be called from any thread.
 #pragma once
 
@@ -12,7 +18,7 @@
 
 namespace ragfs {
 
-// `openviking.enabled` says whether OpenViking caches files. Its provider's section is used even if it does not.
+// `openviking` holds OpenViking's cache settings; its field `enabled` says whether OpenViking caches files.
 // Errors: config.
 Result<Config> load_overlay(const std::string& file, const CacheConfig& openviking);
 

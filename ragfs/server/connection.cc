@@ -24,7 +24,9 @@ constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
 constexpr int64_t kMinBytesPerSecond = 4 << 10;
-constexpr uint64_t kProgressBytes = 1 << 20;              // eviction measures a transfer's wait from its last such step
+// ConnectionTable evicts connections by waiting time. A transfer resets that time only after this many bytes, so that a
+// client cannot avoid eviction by sending or reading a few bytes at a time.
+constexpr uint64_t kProgressBytes = 1 << 20;
 constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;  // larger responses count towards the body memory
 // A scan is cancelled after this time if its client has disconnected. The delay is for clients that only shut down
 // their sending side, which looks the same.
@@ -106,8 +108,8 @@ void Connection::check(int64_t now_ns) {
     if (job_class_.scan && now_ns - request_start_ns_ >= kOrphanedScanNs && transport_.peer_closed()) close();
     return;
   }
-  // The entry may have been evicted before start() or while its request was executing. In the second case, the client
-  // loses the response unless it reads it without delay.
+  // Complete an eviction that could not close the connection, because it came before start() or while the request was
+  // executing. A response is still sent, but only as long as no write waits for the client for more than kSweepMs.
   if (entry_->evicted && phase_ != Phase::sending) return evict();
   if (entry_->evicted && now_ns - phase_start_ns_ > Loop::kSweepMs * 1'000'000) return evict();
   if (now_ns < deadline_ns_) return;
@@ -278,6 +280,7 @@ Connection::Awaitable<bool> Connection::serve_one() {
   if (parser_->error() == nullptr) {
     admission = dispatcher_.admit(request);
     if (!admission.rejection) {
+      // ConnectionTable counts the connection towards this caller. An open route does not prove who the caller is.
       if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
       begin_transfer();
       if (request.expects_continue && !parser_->done()) {

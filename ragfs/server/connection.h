@@ -63,7 +63,9 @@ class Connection {
   std::string format_header(const HttpResponse& response, bool keep_alive) const;
   // Starts a phase. A negative `timeout_ms` means no deadline.
   void enter(Phase phase, int64_t timeout_ms);
-  // A body must be transferred at a minimum rate. Waiting for the client uses up credit, and bytes restore it.
+  // Enforce a minimum transfer rate. The credit is the time that the connection may still wait for the client. It
+  // starts at stall_timeout_ms, which is also its maximum. Waiting reduces it, and every kMinBytesPerSecond bytes add
+  // one second. At zero, the connection is closed.
   void begin_transfer();
   void record_transferred(uint64_t bytes);
   std::optional<HttpResponse> charge_body(const Admission& admission);

@@ -43,6 +43,7 @@ Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView pa
 }
 
 // Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
+// If the parent is missing, the nearest existing ancestor decides the error: a file gives not_a_directory, as in POSIX.
 Result<void> check_parent(FileTable& table, PathView path) {
   const PathView parent = path.parent();
   for (PathView ancestor = parent;; ancestor = ancestor.parent()) {
@@ -71,6 +72,7 @@ Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t
 
 // Checks that `source` may replace `to`, and removes `to` if it exists. Errors: those of rename().
 Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
+  // An ancestor of `from` is never empty.
   if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
   if (auto parent = check_parent(table, to); !parent) return parent;
   const auto target = table.find_for_update(to);
@@ -163,7 +165,8 @@ std::vector<Result<WriteResult>> SqlFileSystem::in_transactions(const Context& c
       Results out;
       for (const Item& item : batch) {
         out.push_back(apply(table, item));
-        // A failed statement aborts the transaction, including the earlier items of this batch.
+        // A failed statement aborts the transaction, including the earlier items of this batch. Other errors, such as
+        // not_found, affect only their own item.
         if (table.failed()) return std::unexpected(out.back().error());
       }
       return out;

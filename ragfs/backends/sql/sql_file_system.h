@@ -91,7 +91,8 @@ class SqlFileSystem final : public FileSystem {
   }
   // Creates or migrates the tables, and sets the traits that depend on the database.
   Result<void> prepare_database();
-  // Repeats a failed `attempt(bool& conflict)` if it sets `conflict`, and while an SQLite database is busy.
+  // Repeats a failed `attempt(bool& conflict)`. A busy SQLite database (would_block) is retried until busy_deadline().
+  // Any other failure is retried only if the attempt set `conflict`, up to kMaxAttempts attempts.
   template <typename Attempt>
   auto with_retries(const Context& ctx, const Attempt& attempt);
   // Runs `operation` without a transaction, and retries it on conflicts.

@@ -28,7 +28,7 @@ struct CoherenceConfig {
   VerifyDram verify_dram = VerifyDram::sample;  // verify checksums of in-memory hits; sample = 1 in 1,024
   int64_t mutation_lock_timeout_ms = 30'000;    // for calls without a deadline
   size_t max_fills = 4096;                      // concurrent fills; further misses are not stored
-  size_t max_direct_reads = 256;                // concurrent backend reads outside single-flight
+  size_t max_direct_reads = 256;                // concurrent backend reads that cannot lead or share a flight
   size_t batch_width = 8;                       // concurrent backend reads of one batch
   size_t max_negative_entries = 65'536;
   size_t max_pending = 65'536;  // deletes that wait for a retry or for older fills

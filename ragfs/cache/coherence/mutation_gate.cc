@@ -15,7 +15,7 @@ Result<MutationGate::Pass> MutationGate::enter(BackendDomain& backend) {
     if (backend.admitted.load(std::memory_order_seq_cst) == generation) return pass;
     auto admitted = in_child_.load() ? source_->admit_in_child(backend) : source_->admit(backend);
     if (!admitted) return std::unexpected(std::move(admitted.error()));
-    // Store the generation read above, so that a concurrent close() forces another admit().
+    // Store the generation read above. The next iteration returns a Pass, or admits again if close() ran meanwhile.
     backend.admitted.store(generation, std::memory_order_seq_cst);
   }
   return fail(ErrorCode::unavailable, "the mutation was not started because the cache was closed repeatedly");

@@ -32,7 +32,7 @@ class MutationGate {
     MutationGate* gate_;
   };
 
-  // Without an EpochSource everything is admitted.
+  // Without an EpochSource everything is admitted: generation 0 equals the initial BackendDomain::admitted.
   explicit MutationGate(EpochSource* source) : source_(source), generation_(source == nullptr ? 0 : 1) {}
 
   // Errors: those of EpochSource::admit(), unavailable (repeated concurrent closes).

@@ -22,7 +22,7 @@ struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
   uint64_t identity_hash = 0;  // of the backend
   uint64_t epoch = 0;          // in which it was written, XOR the identity's salt (BackendDomain)
-  uint64_t stamp = 0;          // sequence number: at the start of the fill, or of the write
+  uint64_t stamp = 0;          // sequence number at the start of the fill, or that of the write's commit
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;      // logical expiry; 0 = never
   uint64_t scope_generation = 0;  // sequence number of the newest enclosing subtree record; not validated

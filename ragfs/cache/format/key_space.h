@@ -4,6 +4,9 @@
 // backend identity, so another backend mounted at the same path never sees old entries. The account is the first
 // component of the path ("_" for the root). A namespace or account that does not match [A-Za-z0-9_-]{1,24} is replaced
 // by "h_" and 22 characters of its hash.
+//
+// A CacheKey also carries a second, 64-bit hash for in-memory tables: key_hash(). It is not part of the key's text. It
+// is computed from the path, so that a hit in memory (CacheProvider::get_by_hash()) need not build the text.
 // Thread-safety: immutable after construction.
 #pragma once
 
@@ -18,10 +21,12 @@
 
 namespace ragfs {
 
-// What an object holds. Keys begin with file, dir or subtree. The values are stored in envelopes: never renumber.
+// The kind of an object; its key begins with "file", "dir" or "subtree". A `subtree:` key tells other tools the
+// sequence number of the last mutation of that subtree as a whole; lookups never read it. Envelopes store these
+// enum values, so never renumber them.
 enum class ObjectKind : uint8_t { file = 1, listing = 2, subtree = 3 };
 
-// Derives a separate hash for each kind from one hash of the path.
+// Derives a separate hash for each kind from `text_hash`, a hash of the path, so that the path is hashed only once.
 constexpr uint64_t hash_of_kind(uint64_t text_hash, ObjectKind kind) {
   constexpr std::array<uint64_t, 3> kSalts = {0, 0x9e3779b97f4a7c15ULL, 0xc2b2ae3d27d4eb4fULL};
   return text_hash ^ kSalts[static_cast<size_t>(kind) - 1];
@@ -40,12 +45,13 @@ class KeySpace {
   explicit KeySpace(std::string_view name_space);
 
   CacheKey key(ObjectKind kind, uint64_t identity_hash, PathView path) const;
-  // Equals key().hash(), without building the key's text.
+  // Returns the 64-bit hash, key().hash(), without building the key's text.
   uint64_t key_hash(ObjectKind kind, uint64_t identity_hash, PathView path) const {
     return hash_of_kind(hash64(path.text(), text_seed(identity_hash)), kind);
   }
-  uint64_t text_seed(uint64_t identity_hash) const { return identity_hash ^ namespace_seed_; }  // of key_hash()
-  // The key prefixes of an account's files and listings. Its `subtree:` keys hold no data and are excluded.
+  // The seed with which key_hash() hashes the path. MutationTable uses it to compute the same hash.
+  uint64_t text_seed(uint64_t identity_hash) const { return identity_hash ^ namespace_seed_; }
+  // The key prefixes of an account's files and listings. `subtree:` keys hold no user data and are excluded.
   std::array<std::string, 2> object_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace
 

@@ -5,7 +5,8 @@
 //
 // Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
-//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue.
+//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue. While the rate is
+//   too high, the monitor wakes only once per window.
 // - A task starts only if a recent window had a rate of at most `busy_reads_per_second`.
 // - If the rate stays higher for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
@@ -46,7 +47,7 @@ class PrefetchExecutor {
   // A task calls this before each read. False after stop(), or if the budget is exhausted, which counts as a drop.
   bool may_continue(CacheCounters& owner);
   void spend(uint64_t bytes) { budget_.spend(bytes); }
-  // True while the read rate is too high, so that callers can skip their triggers. One relaxed load.
+  // True while the read rate is too high, so that readers can skip planning prefetches. One relaxed load.
   bool busy() const noexcept { return busy_.load(std::memory_order_relaxed); }
 
   // Drops the owner's queued and future tasks, and waits for its running ones. Returns false at the deadline.

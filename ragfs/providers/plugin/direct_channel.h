@@ -43,7 +43,7 @@ class DirectChannel final : public Channel {
   const std::shared_ptr<Shared> shared_;
   EngineIncarnation& incarnation_;
   std::atomic<uint64_t> failures_{0};
-  std::atomic<uint64_t> failures_at_last_success_{0};
+  std::atomic<uint64_t> failures_at_last_success_{0};  // differs from failures_ until a call succeeds again
   std::atomic<int64_t> refreshed_at_ns_{0};
 };
 

@@ -236,6 +236,7 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
     return done;
   }
   if (done) return done;
+  // Sending failed. Return the error only if the request is still pending, because send() then completes it.
   const MutexLock lock(mutex_);
   if (pending_.erase(request->id) == 0) return {};  // fail_pending() has already completed the request
   return done;
@@ -302,11 +303,11 @@ void HostSession::watch() {
   while (open) {
     std::array<pollfd, 2> fds = {{{socket_, 0, 0}, {handover_fd_, POLLIN, 0}}};  // the socket is polled only for hangup
     (void)::poll(fds.data(), fds.size(), -1);
-    if (fds[1].revents != 0) {
+    if (fds[1].revents != 0) {  // a handover: this thread now has the reader role
       uint64_t count = 0;
       (void)!::read(handover_fd_, &count, sizeof count);
     } else if (!begin_reading()) {
-      ::poll(nullptr, 0, 1);  // a caller is reading the remaining replies
+      ::poll(nullptr, 0, 1);  // the host has hung up, but a caller is still reading; retry in 1 ms
       continue;
     }
     do {

@@ -1,9 +1,11 @@
 // HostSession: one engine host process, with its socket, its shared memory and its pending requests.
 //
-// A request's arena blocks stay allocated until its reply arrives, even if the caller has timed out. One thread at a
-// time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up. If other
-// requests are still pending when the caller is done, it hands the role to the session's thread, which reads until none
-// remain.
+// Keys and statuses travel over the socket, and values through blocks of the shared memory (the Arena). A request's
+// blocks stay allocated until its reply arrives, even if the caller has timed out.
+//
+// One thread at a time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up.
+// If other requests are still pending when the caller is done, it hands the role to the session's thread, which reads
+// until none remain.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -95,7 +97,8 @@ class HostSession {
   Result<void> send_frame(std::string_view frame, Deadline deadline);
   // Takes the reader role. Returns false if another thread has it.
   bool begin_reading();
-  // Releases the reader role and returns true, unless requests are pending.
+  // Releases the reader role and returns true if no request is pending. Otherwise the caller keeps the role, and must
+  // continue to read or hand it over.
   bool end_reading();
   // Waits for one reply and delivers it. Returns false if the connection is closed.
   bool receive_one();

@@ -32,7 +32,7 @@ struct Bucket {
   uint32_t id = 0;
   uint64_t data_bytes = 0;
   uint64_t meta_bytes = 0;
-  uint64_t oldest_generation = 0;
+  uint64_t oldest_generation = 0;  // the lowest generation of its records
   std::atomic<bool> gone{false};  // the data file is missing or was evicted; reads miss without a system call
 };
 
@@ -41,6 +41,7 @@ class BucketSet {
   BucketSet(DiskIo& io, DiskCounters& counters, size_t max_open, bool direct)
       : io_(io), counters_(counters), max_open_(max_open), direct_(direct) {}
 
+  // `records` is the number of records, which determines the size of the meta file.
   void add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation);
   // Sets `open_fd` to the cached descriptor, if there is one.
   std::shared_ptr<Bucket> find(uint32_t id, std::shared_ptr<OwnedFd>& open_fd) const;
@@ -55,7 +56,7 @@ class BucketSet {
 
   uint64_t bytes() const;
   size_t count() const;
-  // The minimum over all buckets, or UINT64_MAX if there are none.
+  // The minimum over all buckets, or UINT64_MAX if there are none. Older tombstones match no record in a bucket.
   uint64_t oldest_generation() const;
   bool direct() const { return direct_.load(std::memory_order_relaxed); }  // true if data files use O_DIRECT
   // Switches to buffered I/O permanently, and counts the switch.
