@@ -34,6 +34,8 @@ Result<void> read_integer(const Json& parameters, const char* key, int64_t& valu
   return {};
 }
 
+// The functions below store secrets in the `given_` fields, which the configuration file cannot set (config.h).
+
 Result<void> parse_localfs(const Json& parameters, MountConfig& mount) {
   const auto dir = parameters.find("local_dir");
   if (dir == parameters.end() || !dir->is_string()) {
@@ -58,6 +60,7 @@ Result<void> parse_queuefs(const Json& parameters, QueueSection& queue) {
                                   : "memory";
   if (auto read = read_integer(parameters, "recover_stale_sec", queue.recover_stale_sec); !read) return read;
   if (auto read = read_integer(parameters, "busy_timeout_ms", queue.busy_timeout_ms); !read) return read;
+  // Reached only without a runtime. With one, parse_mount_parameters() calls parse_redis_queuefs() instead.
   if (backend == "cache") {
     if (!feature::kRedis.built) return feature::kRedis.missing();
     return fail(ErrorCode::config, "queuefs backend=cache requires a configured CacheRuntime provider");
@@ -133,6 +136,7 @@ void parse_s3fs(const Json& parameters, S3Section& s3) {
   s3.auto_detect_content_type = read_flag(parameters, "auto_detect_content_type", false);
 }
 
+// Names the type of a parameter in an error message.
 std::string_view kind_of(const Json& value) {
   if (value.is_boolean()) return "bool";
   if (value.is_number()) return "integer";
@@ -153,6 +157,8 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_runtime, Mo
     return fail(ErrorCode::config,
                 "'backups': replicating a mount to other backends (multi-write) is not supported yet");
   }
+  // Only the type is checked here. Encryption depends on whether the client has a key, and ClientMounts::mount()
+  // rejects a true flag if it has none.
   for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
     if (parameters.contains(flag) && !parameters[flag].is_boolean()) {
       return fail(ErrorCode::config, fmt::format("'{}' must be a boolean, got {}", flag, kind_of(parameters[flag])));

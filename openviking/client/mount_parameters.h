@@ -9,7 +9,9 @@
 
 namespace ragfs::openviking {
 
-// Fills the backend's section of `mount`, whose type must be set. `has_runtime` allows the queue backend `cache`.
+// Fills the backend's section of `mount`, whose type must be set.
+// `has_runtime`: the client was given OpenViking's cache provider (Options::runtime; upstream's "CacheRuntime"). A
+// queuefs mount with `backend: cache` stores its queues there, and is rejected without it.
 // Errors, worded as upstream's: plugin (unknown type, no directory); config (invalid parameter).
 Result<void> parse_mount_parameters(const nlohmann::json& parameters, bool has_runtime, MountConfig& mount);
 

@@ -38,7 +38,7 @@ class Commands {
   virtual Result<void> ping() = 0;
   virtual Result<void> close() = 0;
   virtual Result<std::optional<Bytes>> get(std::string_view key) = 0;
-  // Returns one element per key.
+  // Returns one element per key. As with MGET, a key that holds a list or a set counts as missing; get() fails on it.
   virtual Result<std::vector<std::optional<Bytes>>> get_many(Keys keys) = 0;
   // Returns false if the condition was not met.
   virtual Result<bool> set(std::string_view key, std::string_view value, const SetRule& rule) = 0;

@@ -24,7 +24,8 @@ Result<std::optional<Bytes>> RedisCommands::get(std::string_view key) {
 
 Result<std::vector<std::optional<Bytes>>> RedisCommands::get_many(Keys keys) {
   std::vector<Words> commands;
-  for (const std::string_view key : keys) commands.push_back({"MGET", key});  // unlike GET, returns null for a list
+  // For a key that holds a list or a set, MGET returns null, whereas GET would fail the whole batch.
+  for (const std::string_view key : keys) commands.push_back({"MGET", key});
   std::vector<std::optional<Bytes>> values;
   for (const auto& reply : client_->call_many(commands, redis::Repeat::yes, deadline())) {
     if (!reply) return std::unexpected(reply.error());
@@ -70,6 +71,7 @@ Result<uint64_t> RedisCommands::erase(Keys keys) {
 Result<RespValue> RedisCommands::run(const Words& words) { return client_->call(words, redis::Repeat::no, deadline()); }
 
 Result<RespValue> RedisCommands::run_script(std::string_view source, Keys keys, const Words& arguments) {
+  // The first key selects the server that runs the script.
   if (keys.empty()) return fail(ErrorCode::invalid_argument, "a script needs at least one key");
   return client_->run(redis::RedisScript(source), std::vector<std::string>(keys.begin(), keys.end()),
                       std::vector<std::string>(arguments.begin(), arguments.end()), redis::Repeat::no, deadline());

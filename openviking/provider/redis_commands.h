@@ -1,6 +1,12 @@
 // RedisCommands: implements Commands by sending them to Redis with unchanged keys.
 //
 // Keys and values equal those of OpenViking's built-in Redis provider, so processes with either can share a cache.
+// A batch is a pipeline of one command per key, because its keys may be in different slots of a cluster. It is not
+// atomic.
+//
+// Only reads and DEL are retried after a lost connection. A repeated DEL can at worst cause a cache miss and a count
+// that is too low. A repeated SET could overwrite a newer value, and INCRBY, a list command or a script could take
+// effect twice.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -51,6 +51,7 @@ class GitStorage {
   // Parses the contents of the ref file `where`.
   static ClientResult<std::optional<Oid>> parse_ref(std::string_view text, std::string_view where);
 
+  // The errors that both implementations return. The type is the name of a Python exception class.
   static std::unexpected<ClientError> object_not_found(const Oid& oid);
   static std::unexpected<ClientError> ref_store_error(std::string_view text);
   static std::unexpected<ClientError> ref_moved(const std::string& ref, const std::optional<Oid>& expected,

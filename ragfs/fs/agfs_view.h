@@ -31,6 +31,7 @@ class AgfsView final : public FileSystemWrapper {
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
+  // Searches the mount that contains `path` and, if the search is recursive, each mount below it.
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
   // Not forwarded: the inner file system does not know the directories that lead to mounts.

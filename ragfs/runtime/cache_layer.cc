@@ -61,7 +61,8 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
       use.enclosing.push_back(hash64(outer.identity));
       if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
     }
-    // A process without statx knows this directory by another identity. The two must still see each other's locks.
+    // A local identity includes the directory's birth time. A process without statx(2) cannot read that time, and so
+    // computes another identity. Treat it as an enclosing identity, so that the two processes' locks still conflict.
     if (const std::string alias = identity_without_birth_time(use.identity); alias != use.identity) {
       use.enclosing.push_back(hash64(alias));
       use.directories[use.enclosing.back()] = directory;
@@ -153,6 +154,8 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
   return layer;
 }
 
+// Even a mount that wants the cache does not get it if another process holds the writer lock, if it needs revalidation
+// and an earlier mount of its identity did not, or if its storage overlaps that of another identity in this process.
 Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                                      std::vector<std::string>& warnings) {
   BackendUse use = describe_backend(mount);
@@ -197,11 +200,14 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   }
   config.enabled = cached;
   auto wrapped = std::make_shared<CachedFileSystem>(mount.backend, ProcessCache::share_domain(process_), config);
+  // The constructor has registered the identity. If it contains another mounted identity, or lies inside one, a file
+  // has two keys and a write would invalidate only one of them. Both are then bypassed (overlapping_roots.h).
   if (cached && !wrapped->enabled()) {
     warnings.push_back(fmt::format(
         "{}: overlaps a mount of another client in this process; the overlapping mounts are not cached", path.text()));
     cached = false;
   }
+  // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   const bool restored =
       cached && process_->restore_hot_keys(*process_->domain().backends().get(use.identity, config.use));
   if (restored && config_.warm_on_start) wrapped->warm_in_background();
@@ -312,6 +318,7 @@ void CacheLayer::set_on(bool on) {
   on_ = on;
 }
 
+// Invalidates all entries and returns at once. new_epoch() also waits until the next epoch has been claimed.
 void CacheLayer::flush() {
   if (check_process()) process_->domain().new_epoch();
 }
@@ -419,6 +426,7 @@ Result<void> CacheLayer::check(Deadline deadline) {
 Result<std::string> CacheLayer::try_provider(Deadline deadline) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   CacheProvider& provider = process_->provider();
+  // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
   std::string engine_info;
   for (const ProviderMetric& metric : provider.metrics()) {
     if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
@@ -444,8 +452,8 @@ std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
 
 Result<void> CacheLayer::close(Deadline deadline) {
   if (process_ == nullptr || !check_process() || closed_.exchange(true)) return {};
-  // Stop prefetching first. A prefetch that is still running after its share of the time is drained like any other
-  // fill.
+  // Stop prefetching first. If a prefetch is still running after a quarter of the time, leave() waits for it as for any
+  // other fill.
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);

@@ -51,7 +51,7 @@ class ProcessCache {
   ProcessCache& operator=(const ProcessCache&) = delete;
 
   struct BackendAccess {
-    bool enabled = false;
+    bool enabled = false;       // the mount may use the cache
     bool shared = false;        // other processes write it, so every hit must be revalidated
     std::string lock_conflict;  // if another process holds the writer lock: an error that names it
     std::string lock_problem;   // why other writers might not see the lock; empty if they do

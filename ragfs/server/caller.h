@@ -33,9 +33,10 @@ struct Caller {
   Path root;            // paths and symlinks must stay within it
   Scopes scopes;
   size_t id = 0;           // position of the token, from 1; 0 = no token
-  size_t max_handles = 0;  // set by the Dispatcher
+  size_t max_handles = 0;  // this token's share of the server's open file handles; set by the Dispatcher
 
-  // Whether replies may contain host paths, server addresses and backend error messages.
+  // Whether replies may contain host paths, server addresses and backend error messages. This requires a token: a
+  // server without tokens gives every caller all scopes.
   bool sees_host_details() const { return id != 0 && (scopes.admin || scopes.metrics); }
 };
 

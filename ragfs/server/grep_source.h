@@ -27,8 +27,8 @@ struct GrepSummary {
 };
 
 // Searches, and passes each match to `sink` as {"file": absolute path, "line", "content", "metadata"?}. Once node_limit
-// is reached, `ctx.deadline` is shortened to look for one more match. Errors: those of FileSystem::grep(); cancelled if
-// `sink` returns false.
+// is reached, the search looks for one more match to decide GrepSummary::truncated. It shortens `ctx.deadline` to limit
+// that extra work. Errors: those of FileSystem::grep(); cancelled if `sink` returns false.
 Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
                                const std::function<bool(std::string)>& sink);
 
@@ -65,7 +65,8 @@ class GrepSource final : public BodySource {
   const int64_t stall_ms_;
   const SearchSlot slot_;
 
-  std::atomic<bool> abandoned_{false};  // Context::cancelled, so it also stops a search without matches
+  // context_.cancelled points to this flag, so it also stops a search that finds no match and never calls push().
+  std::atomic<bool> abandoned_{false};
   Mutex mutex_;
   CondVar changed_;
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);

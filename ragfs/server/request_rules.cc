@@ -19,6 +19,7 @@ namespace {
 constexpr auto kSemanticHeaders = std::to_array<std::string_view>(
     {"if-match", "if-none-match", "if-range", "range", "if-modified-since", "if-unmodified-since", "content-range",
      "content-md5", "content-digest", "repr-digest", "digest", "x-http-method-override"});
+// Headers that may occur only once in a request.
 constexpr auto kSingleHeaders = std::to_array<std::string_view>({"authorization", "content-type", "if-range", "range"});
 
 bool is_listed(const auto& names, std::string_view name) { return std::ranges::find(names, name) != names.end(); }
@@ -135,6 +136,7 @@ std::optional<HttpResponse> RequestRules::check_header_fields(const HttpRequest&
     if (is_listed(kSemanticHeaders, name) && !is_listed(headers_, name) && !is_superseded(request, name)) {
       return bad_request(fmt::format("this route does not support the header {}; nothing was done", name));
     }
+    // header() points to the first value with this name, so any other address belongs to a repetition.
     if (is_listed(kSingleHeaders, name) && request.header(name) != &value) {
       return bad_request(fmt::format("the header {} is given twice", name));
     }

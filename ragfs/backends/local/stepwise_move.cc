@@ -90,12 +90,15 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (result == -ENOENT || (result == 0 && S_ISLNK(status.st_mode))) return {};
   if (result < 0) return fail_errno(result, path);
   if (!S_ISDIR(status.st_mode)) {
-    if (device == target_dir.st_dev) return {};  // it will be renamed
+    // On one device, as with overlayfs, files can be renamed, so their type and read permission do not matter. Two bind
+    // mounts of one device are an exception that this check misses: their files are copied.
+    if (device == target_dir.st_dev) return {};
     if (!S_ISREG(status.st_mode)) return reject("is not a regular file");
     result = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
     return result < 0 ? fail_errno(result, path) : Result<void>();
   }
   if (status.st_dev != device) return reject("is a mount point");
+  // The caller has only compared paths. Through a symlink or a bind mount, the target can still be inside the source.
   if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject("contains the target");
   if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject("is nested too deeply");
   const OwnedFd dir = open_subdirectory(files_, source.dir_fd, source.name.c_str());
@@ -120,6 +123,7 @@ int StepwiseMove::list_names(int dir_fd, std::vector<std::string>& names) const 
 int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& status, const NamedEntry& target,
                                  bool is_top) {
   current_name_ = source.name;
+  // The directory is private and writable while it is filled. It gets the source's owner and mode afterwards.
   int result = retry_interrupted([&] { return files_.mkdirat(target.dir_fd, target.name.c_str(), S_IRWXU); });
   if (result < 0 && result != -EEXIST) return result;
   const OwnedFd from = open_subdirectory(files_, source.dir_fd, source.name.c_str());
@@ -149,6 +153,7 @@ int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& st
   }
   if (result < 0) return result;
   if (is_top) (void)files_.unlinkat(to.get(), marker_name_.c_str(), 0);
+  // The times come last, because removing the marker changes the directory's mtime.
   (void)copy_times(files_, status, to.get());
   return 0;
 }
@@ -219,8 +224,11 @@ int StepwiseMove::copy_symlink(const NamedEntry& source, const struct stat& stat
 
 // As with mv(1), an owner or an attribute that this user cannot set does not fail the move.
 int StepwiseMove::copy_attributes(const NamedEntry& source, const struct stat& status, int fd) const {
+  // A copied file loses set-user-ID and set-group-ID, as it would after a write (file_metadata.h).
   mode_t mode = S_ISDIR(status.st_mode) ? status.st_mode & kPermissionBits : mode_after_write(status.st_mode);
   const Target original{.entry = entry_in(source.dir_fd, source.name), .exists = true, .status = status};
+  // Try in turn to copy all metadata, only the owner and group, and only the group. If all three fail, the copy belongs
+  // to another group, which must not inherit the permissions of the source's group.
   if (copy_metadata(files_, original, fd) < 0 && files_.fchown(fd, status.st_uid, status.st_gid) < 0 &&
       files_.fchown(fd, static_cast<uid_t>(-1), status.st_gid) < 0) {
     mode = (mode & ~S_IRWXG) | (mode & S_IRWXO) << 3;  // the new group gets no more than all other users

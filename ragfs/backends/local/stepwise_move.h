@@ -34,11 +34,12 @@ class StepwiseMove {
 
  private:
   Result<void> check_target(const NamedEntry& target) const;
-  // Checks that all of the directory `source` can be moved from `device` into `target_dir`.
+  // Checks recursively that `source` can be moved into `target_dir`. `device` is that of the top source's parent.
   Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, const struct stat& target_dir) const;
 
   // These return 0 or a negated errno.
   int list_names(int dir_fd, std::vector<std::string>& names) const;
+  // `is_top`: this is the directory that the caller asked to move, so its target gets the marker file.
   int move_directory(const NamedEntry& source, const struct stat& status, const NamedEntry& target, bool is_top);
   int move_child(const NamedEntry& source, const NamedEntry& target);
   int copy_and_unlink(const NamedEntry& source, const struct stat& status, const NamedEntry& target);

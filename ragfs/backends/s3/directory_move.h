@@ -4,6 +4,9 @@
 // delete the markers. A move marker is a hidden object whose name is a hash of both prefixes. It tells an
 // interrupted move from an unrelated target, even after a crash. Removing either directory removes its marker, and so
 // cancels the move. A repeated move never overwrites an object in the target.
+// A directory marker is unrelated: it is the object "dir/" that makes an empty directory exist.
+//
+// Call copy(), or copy_remaining() if is_unfinished(), and then remove_source().
 // Thread-safety: used by one thread, which holds the locks of both paths.
 #pragma once
 
@@ -28,7 +31,8 @@ class DirectoryMove {
   Result<void> copy(bool target_exists);
   // Copies what an interrupted move has left out. Errors: directory_not_empty if a file differs from its copy.
   Result<void> copy_remaining();
-  // Deletes the objects that were copied, and `extra`. Objects that other writers created or modified are kept.
+  // Deletes the objects that were copied, and `extra`: objects outside the prefix that belong to the source, such as an
+  // empty object "dir" next to "dir/". Objects that other writers created or modified are kept.
   // Errors: io, naming a modified object.
   Result<void> remove_source(const std::vector<ListedObject>& extra);
 
@@ -41,11 +45,12 @@ class DirectoryMove {
   Result<void> create_targets();
   // Removes the copies. If that fails, the move stays unfinished.
   void roll_back(bool target_exists);
+  // `content` records whether the move was resumed; see roll_back().
   Result<void> put_move_marker(const std::string& directory, std::string_view content) const;
   Result<void> remove_move_marker(const std::string& directory) const;
   Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;
   // Deletes the objects below `prefix` that are in `known` and still have that ETag, then the move marker, then the
-  // marker of the directory itself.
+  // directory marker of `prefix`.
   Result<void> remove_known(const std::string& prefix, const Etags& known) const;
 
   const Bucket& bucket_;

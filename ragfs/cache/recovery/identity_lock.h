@@ -8,7 +8,8 @@
 // nobody can delete them, they end with the process, and they do not interact with flock(). The byte offset encodes the
 // identity, the lock mode and the process ID. Read locks never conflict in the kernel, so acquire() first sets its own
 // bytes and then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
-// then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
+//
+// The common directories serve backends without a local directory, such as S3, and replace unreadable ancestors.
 //
 // Not for: other hosts, or path locks (locks/path_locks.h).
 // Thread-safety: not thread-safe, except for close_in_child().
@@ -68,11 +69,12 @@ class IdentityLocks {
   void close_in_child() noexcept;
 
  private:
-  struct Site;
+  struct Site;                         // one identity to lock on one directory
   using Byte = std::pair<int, off_t>;  // descriptor and offset
 
   Result<int> open_directory(const std::string& path);
   Result<std::vector<Site>> open_sites(const LockedTree& tree, std::string& problem);
+  // One attempt. If an exclusive lock has a `problem`, it is not kept, and acquire() tries again with a shared lock.
   Result<GrantedLock> try_acquire(const LockedTree& tree, LockKind kind);
   void unlock(const Byte& byte);
 

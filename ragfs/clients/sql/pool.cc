@@ -45,7 +45,8 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
   while (true) {
     auto lease = take_until(next_interrupt_check(deadline), deadline, for_writing);
     if (lease) return *std::move(lease);
-    // Checked here, because an embedded pool waits inside a DeferFork.
+    // An interrupt check may take Python's GIL, which is forbidden inside a DeferFork. take_until() holds one for an
+    // embedded pool, so it waits in short periods and the check runs here between them.
     if (deadline.expired() || should_abandon_wait()) {
       return fail(ErrorCode::timeout, fmt::format("all {} database connections are in use", config_.connections));
     }

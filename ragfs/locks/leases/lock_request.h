@@ -14,7 +14,7 @@ namespace ragfs {
 struct LockRequest {
   std::string path;
   bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
-  std::string lock_path;     // name of the lock file; "" for an automatic lock, whose file is chosen on demand
+  std::string lock_path;     // name of the lock file; "" for the lock of one mutation, whose file is chosen on demand
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
 
@@ -37,7 +37,8 @@ struct LockHandoff {
 Error lock_timeout_error(int64_t timeout_ms);
 // Whether `path` is strictly below `dir`.
 bool is_descendant(std::string_view path, std::string_view dir);
-// Keeps one request per path, preferring a tree lock, and sorts by path length and then by path.
+// Keeps one request per path, preferring a tree lock, and sorts by path length and then by path. Every caller thus
+// gets the same order, with ancestors before their descendants.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
 // Returns the element of `held` that covers `request`, or nullptr.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
