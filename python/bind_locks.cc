@@ -2,7 +2,7 @@
 //
 // An "exact" lock covers one path, a "tree" lock also its subtree. An owned lease dict has the ownership_ref that
 // release, refresh and handoff require; a borrowed one lacks it. A handoff parks a lease, with its locks, until another
-// task or process adopts it. `ctx` is unused; context_of() is called only for its type check.
+// task or process adopts it. `ctx` is unused; some methods call context_of() only to check its type.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -41,6 +41,7 @@ T lock_value_or_throw(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
+// Validates the paths and returns their lock requests. Creates no directories (request_for() without `to_acquire`).
 std::vector<LockRequest> requests_of(BoundClient& self, const LockTargets& targets) {
   if (targets.empty()) throw_error({"ValueError", "pathlock request batch must not be empty"});
   std::vector<LockRequest> requests;
@@ -56,7 +57,8 @@ std::vector<LockRequest> prepare_requests(BoundClient& self, LockTargets targets
                                           const std::string& owner_lease) {
   std::vector<LockRequest> requests = requests_of(self, targets);  // validates all paths before creating a directory
   if (timeout_ms == 0 && self.leases().has_local_conflict(requests, owner_lease)) return requests;
-  std::ranges::sort(targets);  // the first failure ends the loop, and upstream proceeds in name order
+  // Upstream creates the directories in name order. The same order gives the same error if several paths fail.
+  std::ranges::sort(targets);
   for (const auto& [path, tree] : targets) {
     (void)value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, true); }));
   }
@@ -143,6 +145,7 @@ void bind_acquire(ClientClass& type) {
         const auto targets = batch_of(requests);
         const int64_t timeout_ms = timeout_ms_of(timeout);
         const std::string owner_lease = owner_lease_of(owner);
+        // A child of fork() does not inherit the retry thread, so it needs its own AsyncLocks.
         if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(*self->client);
         return self->async_locks->acquire(self, prepare_requests(*self, targets, timeout_ms, owner_lease), timeout_ms,
                                           owner_lease);
@@ -181,6 +184,7 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   const auto text = [&](const char* key) {
     return dict.contains(key) ? std::string(text_of(dict[key], key)) : std::string();
   };
+  // "handle_id" is the legacy name of "owner_id", which upstream still accepts.
   const std::string owner = dict.contains("owner_id") ? text("owner_id") : text("handle_id");
   if (owner.empty()) throw_error({"ValueError", "handoff_ref.owner_id or handoff_ref.handle_id required"});
   if (!dict.contains("lock_paths")) throw_error({"ValueError", "handoff_ref.lock_paths required"});

@@ -26,6 +26,7 @@ struct Value {
 // Characters of an HTTP bearer token.
 bool is_token(char32_t c) { return is_ascii_letter(c) || is_digit(c) || is_one_of(c, U"._~+/=*-"); }
 // Characters that end an unquoted value in a configuration file and on a command line, respectively.
+// U+FF0C and U+FF1B are the full-width comma and semicolon of Chinese text.
 bool ends_value(char32_t c) { return is_space(c) || is_one_of(c, U"\"',;<>[]{}\uff0c\uff1b"); }
 bool ends_word(char32_t c) { return is_space(c) || is_one_of(c, U"&();<>|"); }
 
@@ -77,7 +78,7 @@ size_t skip_with_brackets(Text text, size_t i, const Predicate& predicate) {
   }
 }
 
-// Whether `value` is empty, or stands for a secret: a reference, <name>, $NAME or ${NAME}.
+// Whether `value` is empty, or stands for a secret: a reference ({{ov_privacy:...}}), <name>, $NAME or ${NAME}.
 bool is_placeholder(Text value) {
   if (References::size_at_start(value) == value.size() || skip_variable(value, 0) == value.size()) return true;
   if (value[0] == '<')
@@ -131,7 +132,7 @@ class CredentialFinder {
   }
 
   // `i` is the end of a name. Skips a separator such as `"]: ` and returns the offset of the value, or 0 if none
-  // follows.
+  // follows. U+FF1A is the full-width colon.
   size_t skip_separator(size_t i) const {
     if (char_at(text_, i) == '"' || char_at(text_, i) == '\'') ++i;
     if (char_at(text_, i) == ']') ++i;
@@ -170,6 +171,7 @@ class CredentialFinder {
     }
   }
 
+  // Skips the blanks and line continuations (backslash, newline) between two shell words.
   size_t skip_gap(size_t i) const {
     for (;;) {
       if (is_blank(char_at(text_, i))) {
@@ -267,6 +269,7 @@ class CredentialFinder {
       if (rest.starts_with(U"AKIA") || rest.starts_with(U"ASIA")) {
         const size_t id_end = skip(text_, i + 4, [](char32_t c) { return is_digit(c) || (c >= 'A' && c <= 'Z'); });
         const char32_t next = char_at(text_, id_end);
+        // A key ID has exactly 16 characters after its prefix. Of the token characters, only '*' may follow it.
         if (id_end == i + 4 + kMinTokenLength && (next == '*' || !is_token(next))) end = id_end;
       }
       if (end == 0) continue;
@@ -304,8 +307,8 @@ class CredentialFinder {
   }
 
   const References references_;
-  const std::u32string blanked_;
-  const Text text_;
+  const std::u32string blanked_;  // the input with Markdown delimiters replaced by spaces; offsets are unchanged
+  const Text text_;               // a view of `blanked_`
   std::vector<Match> matches_;
 };
 

@@ -63,13 +63,15 @@ class GitStore {
   // last. Returns the new tree, or nothing for an empty subdirectory.
   ClientResult<std::optional<Oid>> edit_tree(const std::optional<Oid>& base, const std::string& prefix,
                                              GitChanges::const_iterator& next, GitChanges::const_iterator end);
+  // Adds an encoded tree or commit and returns its ID. If `data` is an error, returns that error.
   ClientResult<Oid> add_encoded(std::string_view type, const ClientResult<std::string>& data);
+  // Buffers an object in `unwritten_`. flush() writes the buffered objects to the storage as one batch.
   ClientResult<void> add_object(const Oid& oid, std::string_view type, std::string_view data);
   ClientResult<void> flush();
 
   std::unique_ptr<GitStorage> storage_;
   std::map<Oid, std::shared_ptr<const GitTree>> trees_;  // a bounded cache
-  size_t cached_entries_ = 0;
+  size_t cached_entries_ = 0;                            // directory entries of all trees in `trees_`
   std::vector<LooseObject> unwritten_;
   size_t unwritten_bytes_ = 0;
 };

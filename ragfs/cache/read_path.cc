@@ -32,6 +32,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
   const MountPath target(mount_, path);
   const bool is_range = offset != 0 || size != 0;
   // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
+  // A hit needs only may_hit(). The slower serves() also rejects lock and control files, which are never stored.
   std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
                               : meta == nullptr                         ? try_payload(target)
                                                 : data_of_hit(try_find(target, ObjectKind::file), meta);
@@ -67,7 +68,8 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   return data;
 }
 
-// The policy may still allow the absence of an uncached path to be cached.
+// Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached, unless the
+// backend is shared: a file that another process creates would not invalidate the negative entry.
 Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
                                       FileMeta* meta) {
   mount_.counters().add(CacheCounter::bypass);
@@ -117,7 +119,9 @@ bool ReadPath::needs_revalidation(const LookupResult& found) const {
 }
 
 std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& target, LookupResult found) {
+  // If the root of this nested mount was renamed or removed during the lookup, the key now names another file.
   if (mount_.root_moved()) return std::nullopt;
+  // An entry of an old epoch may have missed invalidations, so it is served only if its version is still current.
   std::optional<CacheHit>& entry = found.hit ? found.hit : found.old_epoch;
   if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
     const auto from_listing = [&] { return listed_version(ctx, target.path); };
@@ -219,6 +223,8 @@ CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_lis
     if (entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
     return CachedStat(std::in_place, *std::move(entry));
   }
+  // The name is not listed. An empty listing does not prove not_found: a local directory without search permission can
+  // be listed while it is empty, and stat() of a name in it fails with permission_denied.
   if (!mount_.backend().traits().listings_prove_absence || view->size() == 0) return std::nullopt;
   return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path));
 }

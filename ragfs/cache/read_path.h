@@ -70,10 +70,13 @@ class ReadPath {
                               FileMeta* meta);
   Result<SharedListing> list(const Context& ctx, PathView path);
   std::optional<CacheHit> find(const Context& ctx, const MountPath& target, ObjectKind kind);
+  // For a valid entry: false if it needs revalidation, or if the root of this nested mount was renamed or removed,
+  // which makes the mount's keys wrong.
   bool may_serve(int64_t filled_at_ns) const {
     return !mount_.root_moved() && !mount_.is_due_for_revalidation(filled_at_ns);
   }
   uint64_t listed_version(const Context& ctx, PathView path);
+  // Answers a stat from the file's entry, or else from its parent's listing. `find_entry(target, kind)` is the lookup.
   template <typename Find>
   CachedStat stat_with(const Context& ctx, PathView path, const Find& find_entry);
 

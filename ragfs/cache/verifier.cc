@@ -43,6 +43,7 @@ bool Verifier::is_sample_due() const {
   return ++hits % sample_one_in_ == 0;
 }
 
+// For a non-blocking hit, which cannot read the backend. If a sample is due, the next sample_hit() takes it.
 bool Verifier::defer_sample() {
   if (!is_sample_due()) return false;
   sample_deferred_.store(true);

@@ -381,7 +381,8 @@ bool WritePath::may_vanish(PathView directory) const {
 
 void WritePath::plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const {
   if (target.path.is_root()) return;
-  const bool unstable = may_vanish(target.path.parent());  // checked before the stat
+  // Check before the stat. Otherwise a removal could land and lose its running mark between the two calls.
+  const bool unstable = may_vanish(target.path.parent());
   const Result<FileInfo> parent = backend_.stat(ctx, target.path.parent());
   if (unstable || !parent || !parent->is_dir()) plan.affect_ancestors(target.at.path);
 }

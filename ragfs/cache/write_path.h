@@ -42,7 +42,8 @@ class WritePath {
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
 
-  // False if the items of a batch should be written one by one.
+  // False if the items of a batch should be written one by one. That includes the cases that use no per-path plan: a
+  // child of fork() takes no locks, and a mount whose root has moved (MountState::root_moved()) locks the whole tree.
   bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved() && !epochs_.in_child(); }
   // Each runs as one mutation. The paths must be distinct, and the copies independent.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
@@ -60,20 +61,28 @@ class WritePath {
   class Write;
 
   MutationPlan new_plan() const { return MutationPlan(keys_, *mount_.identity(), backend_.traits()); }
-  // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates. These plan a
-  // file, a file or directory, and a subtree. MountPath::path is relative to the mount, at.path to the identity's root.
-  MutationPlan plan_file(const MountPath& target) const;
-  MutationPlan plan_path(const MountPath& target) const;
-  MutationPlan plan_subtree(PathView identity_path) const;
+  // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates. Its paths are
+  // relative to the identity's root, like `identity_path`. Other PathView arguments are relative to the mount.
+  MutationPlan plan_file(const MountPath& target) const;    // for an operation that applies only to files
+  MutationPlan plan_path(const MountPath& target) const;    // `target` may be a directory, so its listing is affected
+  MutationPlan plan_subtree(PathView identity_path) const;  // locks and affects everything at and below the path
+  // Adds one copy to `plan`. The source gets a shared lock and is not affected.
   static void plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan);
-  // Under the lock: affects all ancestors of a target unless its parent is known to exist.
+  // For operations that create missing parent directories, which changes the listings above them. Calls stat() on each
+  // target's parent, and affects all ancestors unless that parent exists and cannot disappear. The caller must hold the
+  // plan's locks, so that no other mutation removes the parent after the stat().
   void plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const;
   void plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets, MutationPlan& plan) const;
-  bool may_vanish(PathView directory) const;  // a mutation of its listing counts as running
+  // True if a mutation of the directory's listing is marked as running. It may be a removal that timed out: such a call
+  // has released its locks, but the backend may still apply it.
+  bool may_vanish(PathView directory) const;
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
+  // Called after the backend reported `path` as aliased. Invalidates the real location of the change, which the plan
+  // did not cover.
   void invalidate_aliases(const Context& ctx, PathView path);
+  // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;
   // `path` within the identity, with the symlinks in its parent resolved.
   Path real_identity_path(const Context& ctx, PathView path) const;

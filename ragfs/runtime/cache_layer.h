@@ -101,7 +101,7 @@ class CacheLayer {
   Result<std::shared_ptr<FileSystem>> wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                            std::vector<std::string>& warnings);
 
-  // Removes the result of wrap() after an unmount. Its counts stay in the report.
+  // Removes the result of wrap() after an unmount. Its counters remain part of the totals in CacheReport::counters.
   void unwrap(const FileSystem* wrapped);
 
   CacheReport report() const;
@@ -132,6 +132,7 @@ class CacheLayer {
   explicit CacheLayer(const Config& config) : config_(config.cache), log_config_(config.log) {}
   // Errors: unavailable in a child of fork(), where the provider and the domain belong to the parent.
   Result<void> check_process() const;
+  // Returns the threshold and the callback that log the slow backend calls of a mount.
   SlowCalls slow_calls(const Path& mount) const;
   std::vector<Mount> mounts() const;
   void report_counters(CacheReport& report) const;

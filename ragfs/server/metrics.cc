@@ -13,7 +13,7 @@ double value_of(const std::atomic<uint64_t>& counter) { return static_cast<doubl
 void add_http(MetricsPage& page, const HttpCounters& counters) {
   page.counter("ragfs_http_requests_total", "Requests received.", value_of(counters.requests_total));
   page.begin_family("ragfs_http_responses_total", MetricsPage::Type::counter, "Responses by status class.");
-  for (size_t i = 2; i < counters.by_class.size(); ++i) {
+  for (size_t i = 2; i < counters.by_class.size(); ++i) {  // the index is status / 100: 2xx to 5xx
     page.sample({{"class", fmt::format("{}xx", i)}}, value_of(counters.by_class[i]));
   }
   page.counter("ragfs_http_connections_total", "Connections accepted.", value_of(counters.connections_total));
@@ -45,6 +45,7 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
                value_of(counters.log_lines_lost));
   page.begin_family("ragfs_http_request_duration_seconds", MetricsPage::Type::histogram,
                     "Time from the first byte of a request to the last byte of its response.");
+  // Prometheus buckets are cumulative. The last bucket has no upper bound, so it contributes only to the total `count`.
   std::vector<MetricsPage::Bucket> buckets;
   uint64_t count = 0;
   for (size_t i = 0; i < HttpCounters::kBuckets; ++i) {

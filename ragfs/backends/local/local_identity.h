@@ -11,7 +11,8 @@
 
 namespace ragfs {
 
-// Returns "local:DEVICE:INODE:BIRTH_NS". `display_path` is used only in error messages. Errors: those of statx(2).
+// Returns "local:DEVICE:INODE:BIRTH_NS". The birth time distinguishes directories that reuse an inode number; it is 0
+// if unavailable. `display_path` is used only in error messages. Errors: those of statx(2).
 Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& display_path);
 
 // Returns the identity that the same directory has in a process that cannot read birth times, because it lacks statx.

@@ -109,6 +109,7 @@ Result<std::unique_ptr<QueueFileSystem>> QueueFileSystem::open(const QueueConfig
   if (config.db_path.empty()) return std::make_unique<QueueFileSystem>(make_memory_queue_store(config));
   auto store = open_sqlite_queue_store(config);
   if (!store) return std::unexpected(store.error());
+  // SQLite transactions are atomic even if the configuration asks for no durability.
   return std::make_unique<QueueFileSystem>(std::move(*store), std::max(config.durability, Durability::atomic));
 }
 

@@ -297,6 +297,7 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
     return true;
   });
   if (!listed) return std::unexpected(listed.error());
+  // Some stores keep listing a directory after its last key was deleted (hierarchy.h).
   if (bucket_.is_known_hierarchical()) {
     const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefixes);
     if (!dropped) return std::unexpected(dropped.error());
@@ -305,6 +306,7 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
     entries.add_directory(std::string_view(prefix).substr(key->size(), prefix.size() - key->size() - 1));
   }
   if (exists || !prefixes.empty()) return std::move(entries).build();
+  // No key has this prefix, so the path is not a directory. One HEAD decides which error to return.
   const Result<std::optional<ObjectMeta>> file = bucket_.head(ctx, key->substr(0, key->size() - 1));
   if (!file) return std::unexpected(file.error());
   return fail_at(*file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);

@@ -72,11 +72,12 @@ KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vec
                         std::string Bucket::Copy::* key) {
   constexpr size_t kMinKeysToList = 4;  // fewer keys are cheaper to check individually
   KeyRange listed;
+  // A hierarchical store may end a flat listing early and still report it as complete (hierarchy.h).
   if (copies.size() < kMinKeysToList || bucket.is_known_hierarchical()) return listed;
   const auto [first, last] = std::ranges::minmax_element(copies, {}, key);
   const std::string& lowest = (*first).*key;
   const std::string common(lowest.begin(), std::ranges::mismatch(lowest, (*last).*key).in1);
-  size_t pages_left = copies.size() / 1000 + 1;
+  size_t pages_left = copies.size() / 1000 + 1;  // S3 returns up to 1,000 keys per page
   const auto on_page = [&](ListingPage&& page) {
     for (ListedObject& object : page.objects) listed.objects.emplace(object.key, object);
     listed.is_complete = page.next.empty();

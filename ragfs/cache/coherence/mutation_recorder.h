@@ -44,6 +44,7 @@ class MutationRecorder {
   // Invalidates a subtree and the listings above it, for a change that is discovered only after the backend call.
   void record_subtree(const CachePath& at);
 
+  // True if the entry, or a subtree that contains it, is marked as running.
   bool is_running(const PathTrail& trail, ObjectKind kind) const;
 
  private:

@@ -12,6 +12,7 @@ std::optional<UnreadPrefetches::Note> UnreadPrefetches::take_from(Words& words, 
     // Only one of several concurrent readers succeeds.
     if (!word.compare_exchange_strong(current, 0, std::memory_order_relaxed)) return std::nullopt;
     size_.fetch_sub(1, std::memory_order_relaxed);
+    // Bit 0 is `marked`, and bits 1 to 3 are the reason.
     return Note{static_cast<uint8_t>((current & ~kTagMask) / 2), (current & kMarked) != 0};
   }
   return std::nullopt;
@@ -24,6 +25,7 @@ size_t UnreadPrefetches::add(uint64_t id, Note note, int64_t now_ms) noexcept {
   Times& added_ms = added_ms_[bucket_of(id)];
   // If the entry is still present, its earlier prefetch was wasted.
   const size_t duplicates = take_from(words, tag) ? 1 : 0;
+  // Use the first free slot, or else replace the oldest entry.
   size_t slot = 0;
   for (size_t i = 0; i < kWays; ++i) {
     const bool free = words[i].load(std::memory_order_relaxed) == 0;

@@ -56,8 +56,8 @@ class RedisStats {
   uint64_t read(ReplyError error) const { return replies_[static_cast<size_t>(error)].load(kRelaxed); }
   // Records a finished call. `error` is nullptr on success.
   void record_call(Command command, int64_t ns, const Error* error);
-  // Records the latest eviction and expiry counts of the server process `run_id`. The metrics are sums over all
-  // processes.
+  // Records the latest eviction and expiry counts of one server process. `run_id` is the ID that Redis gives that
+  // process. The metrics are sums over at most kMaxServers processes; a further one replaces an arbitrary other.
   void record_server_counts(const std::string& run_id, uint64_t evicted, uint64_t expired);
   std::vector<std::pair<std::string, double>> snapshot() const;
 
