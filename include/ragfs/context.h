@@ -61,8 +61,9 @@ struct Context {
   // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.
   bool allow_destructive_reads = true;
 
-  // The subtree that the caller is confined to. It is a path of the whole tree, even below the mount table. The caller
-  // must check that the paths of the call are within it; backends do not follow symlinks out of it.
+  // The subtree that the caller is confined to. It includes the mount path: unlike the paths of the call, it is not
+  // made relative to the mount before it reaches a backend. The caller must check that the paths of the call are within
+  // it; backends do not follow symlinks out of it.
   Path root;
   bool is_confined() const { return !root.view().is_root(); }
 

@@ -12,6 +12,7 @@
 // region given to register_memory() stays valid until destroy(). Text is UTF-8. Keys are not NUL-terminated.
 // Semantics: a put overwrites. It reports RAGFS_ENGINE_OK only after the engine has confirmed it; a later get then
 // returns the new value or a miss. Erasing an absent key succeeds. A failure is never reported as RAGFS_ENGINE_MISS.
+// If an older value can reappear, the plugin must change its incarnation or report the ability `may_resurrect`.
 // Limits: a key has 1 to 255 characters of [A-Za-z0-9:_-]. A value has 16 to `max_value_bytes` bytes. A call has at
 // most `max_batch_keys` items. The keys of a put or an erase are distinct; the keys of a get may repeat.
 #pragma once

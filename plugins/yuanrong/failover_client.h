@@ -29,6 +29,7 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
 
   // Connects to the first reachable worker. If there is none, returns the status of the last attempt.
   datasystem::Status connect();
+  // The current worker's client. nullptr until connect() succeeds, and after shut_down().
   std::shared_ptr<datasystem::KVClient> client() const;
   // Checks the worker with a get of an absent key. Takes at most the SDK's request timeout.
   datasystem::Status probe() const;
@@ -50,7 +51,7 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   mutable std::mutex mutex_;  // guards the members below
   std::shared_ptr<datasystem::KVClient> client_;
   size_t current_index_ = 0;
-  mutable std::string last_incarnation_;
+  mutable std::string last_incarnation_;  // returned by incarnation() if the SDK cannot report the worker's ID
 };
 
 }  // namespace ragfs::yuanrong

@@ -51,14 +51,15 @@ enum class CacheCounter : uint8_t {
   delete_failed,            // failed deletes, queued for a retry
   delete_retried,           // retries of failed deletes
   second_erase,             // deletes repeated because an older fill was running
-  unknown_put,              // puts with an unknown outcome, which mark their key
-  subtree_generation_bump,  // puts of a subtree's sequence number to the provider
+  unknown_put,              // puts with an unknown outcome; the key gets an unknown-put mark
+  subtree_generation_bump,  // puts of a subtree's sequence number (the RFC's "generation") to the provider
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,          // entries whose version the backend confirmed
   revalidate_failed,    // entries whose version differed or was unknown
   direct_read,          // backend reads outside single-flight
-  direct_read_timeout,  // direct reads that timed out waiting for a slot
+  direct_read_timeout,  // direct reads that timed out because `max_direct_reads` others were running
+  // Invalidations that did not fit in the InvalidationWorker's queue. Their records stay in the mutation table.
   retry_queue_overflow,
   cache_not_updated,  // mutations that returned this error (strict mode)
 };

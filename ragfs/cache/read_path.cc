@@ -130,8 +130,7 @@ std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& ta
   return std::move(entry);
 }
 
-// The hash of a file's version according to its parent's cached listing; 0 = unknown. A valid listing is current,
-// because every mutation of the file invalidates it.
+// A valid listing has the file's current version, because every mutation of the file invalidates the listing.
 uint64_t ReadPath::listed_version(const Context& ctx, PathView path) {
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();

@@ -1,7 +1,8 @@
 // ReadPath: reads, listings and stats of single paths in one cached mount.
 //
 // A read tries this process's memory, then the provider, then the negative cache, and finally the backend through the
-// FillCoordinator. This class applies the mount's policy and revalidation, and counts hits and misses.
+// FillCoordinator. This class decides whether a path may use the cache (MountPolicy), revalidates old entries, and
+// counts hits and misses. The Verifier compares a sample of file hits with the backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -39,26 +40,33 @@ class ReadPath {
 
   // The remaining methods are the steps of those calls, for batches, walks and warm-up.
 
-  // Non-blocking lookups. They miss if the entry needs revalidation.
+  // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
+  // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
+  // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
   std::optional<Bytes> try_payload(const MountPath& target);
   std::optional<CacheHit> try_find(const MountPath& target, ObjectKind kind);
   // The blocking lookup of a file, after a non-blocking one has missed.
   std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
+  // True for an entry that is older than `revalidate_ms` or belongs to an earlier epoch.
   bool needs_revalidation(const LookupResult& found) const;
   // Returns the entry if it may be served, after revalidating it if necessary.
   std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
-  // Counts a hit of the negative cache if it returns true.
+  // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const MountPath& target);
-  // Reads the backend after a miss, and fills the cache.
+  // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
   // The same for a listing; also counts the miss.
   Result<SharedListing> load_listing(const Context& ctx, const MountPath& target);
 
+  // Answers a stat from the file's own entry, or else from its parent's listing. May block. Counts no hit or miss.
   CachedStat stat_from_cache(const Context& ctx, PathView path);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
+  // Empty if the listing cannot answer: the name is a symlink or special file, or the name is missing and the listing
+  // does not prove its absence.
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
 
-  // These update the counters and notify ReadAhead, which may start a prefetch. Batches and walks pass false.
+  // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
+  // for batches and walks.
   void count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
   void count_listing_hit(PathView path);
@@ -75,6 +83,8 @@ class ReadPath {
   bool may_serve(int64_t filled_at_ns) const {
     return !mount_.root_moved() && !mount_.is_due_for_revalidation(filled_at_ns);
   }
+  // Returns the hash of the file's version from its parent's cached listing, or 0 if it is unknown. Revalidation uses
+  // it to avoid one backend call per file.
   uint64_t listed_version(const Context& ctx, PathView path);
   // Answers a stat from the file's entry, or else from its parent's listing. `find_entry(target, kind)` is the lookup.
   template <typename Find>

@@ -80,6 +80,7 @@ class InterruptibleRegex::Compiler {
       } else if (consume("(?")) {
         const std::string_view flags = take(rest_.find_first_of(":)") + 1);
         const size_t at = flags.rfind('i');  // the other flags make no difference within a line
+        // Flags after a '-' are switched off, as in "(?s-i)".
         const bool inner = at == std::string_view::npos ? ignore_case : at < flags.find('-');
         if (flags.ends_with(':')) items.push_back(parse_group(inner, depth + 1));
         if (flags.ends_with(')')) ignore_case = inner;
@@ -226,6 +227,8 @@ int32_t InterruptibleRegex::clear_cache(int32_t keep) {
   return intern(std::move(kept));
 }
 
+// Starts at the state's instructions and follows every split and every assertion that holds at this position. The
+// successors of the character instructions that match `character` form the next state. Adds the cost to `steps`.
 int32_t InterruptibleRegex::step(int32_t from, char32_t code, std::string_view character, uint64_t& steps) {
   State pending = *states_[static_cast<size_t>(from)];
   const uint32_t before = pending.back();
@@ -267,7 +270,7 @@ bool InterruptibleRegex::matches(std::string_view line, SearchBudget& budget) {
     const std::string_view rest = line;
     const char32_t code = rest.empty() ? 0 : take_code_point(line);
     const std::string_view character = rest.substr(0, rest.size() - line.size());
-    if (!budget.earn(character.size())) return false;
+    if (!budget.earn(character.size())) return false;  // input adds to the budget; only uncached steps use it up
     int32_t next = rest.empty() ? kUnknown : transition(state, code);
     if (next == kUnknown) {
       if (cache_bytes_ > kMaxDfaBytes) state = clear_cache(state);

@@ -8,11 +8,12 @@
 
 namespace ragfs {
 
-// Returns true for files that RAGFS stores next to user files: lock files, and the metadata of upstream's multi-write
-// feature. They are omitted from listings, and users must not create them.
+// Returns true for files that RAGFS stores next to user files: lock files, and ".redirect.json" and
+// ".sync_log.json", the metadata of upstream's multi-write feature (`storage.agfs.backups`). They are omitted from
+// listings, and users must not create them.
 bool is_internal_name(std::string_view name);
 
-// Returns true for the internal names that are path-lock files.
+// Returns true for the internal names that are path-lock files: ".path.ovlock" and ".exact.ovlock.*".
 bool is_lock_file_name(std::string_view name);
 
 // Walks omit hidden files unless show_hidden is set, but always include hidden directories.

@@ -59,11 +59,13 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
 
 // Opens a client for the Redis server in `cache`, for data other than cache entries. Errors: config.
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache);
-// Like open_redis_client(), for callers that are also built without Redis support.
+// Like open_redis_client(), but also usable in a build without Redis, where it returns an error. Unlike a unique_ptr,
+// a shared_ptr can be destroyed without the definition of RedisClient.
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
 
-// Selects the LeaseStore of config.pathlock.provider. See FileLeaseStore for the two tables. The provider `cache`
-// requires `redis`.
+// Selects the LeaseStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
+// uses the mount table `table` and `shared_backends`, which has, at the same paths, the backends of the mounts that
+// other processes can reach.
 PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTable> table,
                                   std::shared_ptr<MountTable> shared_backends,
                                   std::shared_ptr<redis::RedisClient> redis);
@@ -73,7 +75,7 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
 Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider);
 
 // Loads the root key of encrypted mounts. Returns nullptr if none is configured.
-// Errors: config if the key is unreadable, malformed or in a key service.
+// Errors: config if the key is unreadable or malformed, or is held by a key service that only OpenViking can query.
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption);
 
 }  // namespace ragfs

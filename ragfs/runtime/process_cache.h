@@ -54,7 +54,7 @@ class ProcessCache {
     bool enabled = false;       // the mount may use the cache
     bool shared = false;        // other processes write it, so every hit must be revalidated
     std::string lock_conflict;  // if another process holds the writer lock: an error that names it
-    std::string lock_problem;   // why other writers might not see the lock; empty if they do
+    std::string lock_problem;   // why the lock may not exclude other writers; empty if it is reliable
   };
   // Takes the writer lock of `backend`, and keeps it until the cache closes.
   // Errors: transient errors of IdentityLocks::acquire().
@@ -90,7 +90,7 @@ class ProcessCache {
   void save_hot_keys() const;
 
   std::string name_space_;
-  bool with_cache_ = false;
+  bool with_cache_ = false;    // the first client's configuration enables the cache
   bool off_ = false;           // the provider could not be created, so the cache stays off
   std::string lock_conflict_;  // the writer lock conflict that turned the cache off at start-up
   std::vector<std::pair<std::string, std::string>> settings_;  // shared by all clients, by key

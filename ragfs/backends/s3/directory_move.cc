@@ -13,6 +13,7 @@ namespace ragfs::s3 {
 namespace {
 
 // The contents of move markers. They are not empty, because some stores drop empty objects.
+// Their lengths must differ, because roll_back() distinguishes them by the size in a HEAD response.
 constexpr std::string_view kStartedMarker = "started\n";
 constexpr std::string_view kResumedMarker = "started, resumed\n";
 
@@ -89,6 +90,7 @@ Result<void> DirectoryMove::create_targets() {
       continue;
     }
     if (may_have_applied(copied[i].error())) created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
+    // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
     if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
   if (!status) return status;
@@ -129,6 +131,7 @@ void DirectoryMove::roll_back(bool target_exists) {
     may_remove = marker && (*marker)->size == kStartedMarker.size();
   }
   if (target_exists) created_.erase(to_);
+  // If copies remain, restore the source's marker so that the move can be resumed.
   if (!may_remove || !remove_known(to_, created_)) (void)put_move_marker(from_, kStartedMarker);
 }
 

@@ -31,10 +31,10 @@ struct S3Stats {
   std::atomic<uint64_t> denied{0};         // 401 and 403
   std::atomic<uint64_t> unreachable{0};    // nothing was sent
   std::atomic<uint64_t> lost{0};           // the connection closed before the response was complete
-  std::atomic<uint64_t> stalled{0};
+  std::atomic<uint64_t> stalled{0};        // no data was transferred within the stall timeout
   // Automatic recoveries from authentication errors.
-  std::atomic<uint64_t> clock_corrections{0};
-  std::atomic<uint64_t> credential_refreshes{0};
+  std::atomic<uint64_t> clock_corrections{0};     // the signing time was adjusted to the server's clock
+  std::atomic<uint64_t> credential_refreshes{0};  // the request was repeated with reloaded credentials
 };
 
 }  // namespace ragfs::s3

@@ -36,6 +36,7 @@ class Mutation {
   void begin();
   // Invalidates the affected objects. Required even if the backend call failed, because it may have changed something.
   // `may_land_late`: the call timed out, and the backend may still apply it within its trait late_apply_bound_ms.
+  // The objects then stay marked as running for that long, so they are neither served nor filled.
   void commit(bool may_land_late);
   // Stores `values` and deletes the other affected entries. Errors: cache_not_updated, in strict mode.
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);

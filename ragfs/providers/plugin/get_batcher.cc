@@ -41,6 +41,7 @@ void GetBatcher::send_waiting_batch() {
   for (size_t i = 0; i < batch->keys.size(); ++i) {
     items.push_back({.key = batch->keys[i], .capacity = batch->capacities[i]});
   }
+  // The expired deadline means that send() does not wait for space in the arena.
   // A failure is stored in the request, where the waiting callers find it.
   (void)session_.send(batch->request, Op::get, items, Deadline::in_ms(0), batch->latest_deadline);
 }
@@ -67,6 +68,7 @@ Result<std::shared_ptr<HostSession::Request>> GetBatcher::get(ChannelItem& item,
       return fail(ErrorCode::would_block, "the batches in flight are slow");
     }
   }
+  // The batch has left the queue, so wait for its reply until the caller's own deadline.
   auto received = session_.receive(*batch->request, std::span(&item, 1), deadline, index);
   finish(*batch);
   if (!received) return std::unexpected(received.error());

@@ -45,6 +45,7 @@ class RingPool {
   Outcome read(int fd, char* buffer, unsigned bytes, uint64_t offset, std::shared_ptr<PendingRead> pending,
                Deadline deadline, ssize_t& result);
   // Returns abandoned rings whose reads have completed to the pool. Returns the number still in flight.
+  // The pool has no thread, so its owner must call this periodically.
   size_t reap();
 
  private:

@@ -1,8 +1,14 @@
-// PendingTombstones: tracks entries deleted during a write or recovery, so that they are not inserted into the index.
+// PendingTombstones: remembers deletes of disk records that are not yet in the DiskIndex, and rejects their insertion.
 //
-// The writer or recovery opens a Window before it decides which records are live. Deletes of the window's hashes are
+// A record enters the index only after its bucket has been written (BucketWriter) or read at start-up (DiskRecovery).
+// A delete before that finds nothing to remove, and the later insertion would restore the deleted value.
+//
+// Both classes therefore open a Window before they decide which records are live. Deletes of the window's hashes are
 // then remembered until all windows are closed. add() and insert_if_live() take the same lock, so a delete either finds
-// the entry in the index or prevents its insertion. The tombstone log and the offload queue cover earlier deletes.
+// the entry in the index or prevents its insertion.
+//
+// Deletes from before the window opened are handled separately. The writer skips records that are no longer in the
+// OffloadQueue. Recovery passes the logged tombstones of earlier runs to add().
 //
 // If more than kMaxEntries hashes are deleted, every record counts as deleted until all windows are closed.
 //
@@ -60,7 +66,8 @@ class PendingTombstones {
   };
 
   // Records a delete of `hash` up to and including `generation`. Must be called before the entry is removed from the
-  // index. Returns true if an open window covers the hash.
+  // index. Returns true if an open window covers the hash. The record may then be in a bucket on disk, so the caller
+  // must log a tombstone even if the index has no entry.
   bool add(uint64_t hash, uint64_t generation) {
     const MutexLock lock(mutex_);
     const auto covers = [&](const Window::Scope& scope) { return scope.all || scope.hashes.contains(hash); };
@@ -86,7 +93,8 @@ class PendingTombstones {
     return !is_deleted_locked(hash, generation) && insert();
   }
 
-  // The lowest generation in any open window: UINT64_MAX if there is none, and 0 during recovery.
+  // The lowest generation in any open window: UINT64_MAX if there is none, and 0 during recovery. Compaction of the
+  // tombstone log keeps the tombstones from this generation on, because they may apply to a bucket being written.
   uint64_t oldest_generation() const {
     const MutexLock lock(mutex_);
     uint64_t oldest = UINT64_MAX;

@@ -10,8 +10,8 @@
 //     3 check that slot == w          (acquire)
 //
 // If step 3 succeeds, the entry was in the index at that moment, and the reference keeps it alive and unchanged. If the
-// cell was freed and reused between steps 1 and 2, either step 3 fails, or the new entry occupies the same slot and is
-// also valid. Step 2 may access a freed cell; entry.h explains why that is safe.
+// entry's cell (its SlabHeap allocation) was freed and reused between steps 1 and 2, either step 3 fails, or the new
+// entry occupies the same slot and is also valid. Step 2 may access a freed cell; entry.h explains why that is safe.
 //
 // During a split, a reader can miss an entry that moves between buckets. Only a lookup under the lock can therefore
 // prove that a key is absent.
@@ -121,7 +121,9 @@ class EntryTable {
   // Frees the first overflow bucket after `bucket` if it is empty.
   void shorten(Bucket& bucket) noexcept;
   void clear_chain(Bucket& first) noexcept;
+  // Adds one bucket. Does nothing at bucket_limit_ or if memory cannot be committed.
   void grow();
+  // Moves the entries whose hash has `bit` set from bucket `from` to the new bucket `to`.
   void split(size_t from, size_t to, uint64_t bit);
 
   Bucket* buckets_ = nullptr;

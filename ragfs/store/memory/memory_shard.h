@@ -27,7 +27,7 @@ class alignas(64) MemoryShard {
   struct Linked {
     bool done = false;  // false if the index is out of memory
     Entry* replaced = nullptr;
-    int64_t index_bytes = 0;  // growth of the index and ghost table since the last report
+    int64_t index_bytes = 0;  // growth of the index and of S3Fifo's ghost table since the last report
   };
 
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
@@ -59,6 +59,7 @@ class alignas(64) MemoryShard {
   size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
       RAGFS_EXCLUDES(lock_);
   // Pins a batch of entries starting at `bucket`, and advances `bucket`. Returns false at the end of the table.
+  // `out` must be empty, because every entry in it receives a reference.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
