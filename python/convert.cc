@@ -17,6 +17,7 @@ void write_two_digits(char* at, int64_t number) {
   at[1] = static_cast<char>('0' + number % 10);
 }
 
+// Rounds down, also for times before 1970.
 int64_t second_of(int64_t mtime_ns) { return mtime_ns / kNsPerSec - (mtime_ns % kNsPerSec < 0 ? 1 : 0); }
 
 py::object time_text(int64_t secs) {
@@ -81,6 +82,7 @@ void throw_error(const ClientError& error) {
   try {
     type = exception_class(error.type);
   } catch (const py::error_already_set&) {
+    // The class cannot be imported, for example because OpenViking is not installed.
     type = py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
   }
   // The message may contain a file name that is not valid UTF-8.
@@ -232,6 +234,7 @@ nlohmann::json parameters_of(py::handle dict) {
 }
 
 WriteData::WriteData(py::handle data) {
+  // The message is that of upstream's Rust bindings.
   if (PyUnicode_Check(data.ptr())) throw_type_error("argument 'data': Can't extract `str` to `Vec`");
   if (PyBytes_Check(data.ptr())) {
     view_ = {PyBytes_AS_STRING(data.ptr()), static_cast<size_t>(PyBytes_GET_SIZE(data.ptr()))};

@@ -1,4 +1,4 @@
-// Character classes and name helpers for the rules of the privacy extractor.
+// Character classes and name helpers for the rules that find credentials in a text (privacy_extractor.h).
 // Thread-safety: pure functions.
 #pragma once
 
@@ -10,6 +10,7 @@
 
 namespace ragfs::openviking {
 
+// is_space() and is_word() equal \s and \w of Python's regular expressions.
 inline bool is_space(char32_t c) { return Py_UNICODE_ISSPACE(c) != 0; }
 inline bool is_word(char32_t c) { return c == '_' || Py_UNICODE_ISALNUM(c) != 0; }
 inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }

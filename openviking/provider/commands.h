@@ -1,4 +1,5 @@
 // Commands: the cache operations that OpenViking calls, with Redis semantics.
+// RedisCommands implements them on a Redis server, and ProviderCommands on any CacheProvider.
 //
 // OpenViking's cache protocol requires that a completed call is visible to every later call. The RAGFS coherence
 // protocol is not involved. Errors: those of the provider or the Redis server; invalid_argument for a value of the

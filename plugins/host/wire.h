@@ -29,8 +29,8 @@ enum class Op : uint16_t {
   get = 4,
   put = 5,
   erase = 6,
-  put_if_absent_tx = 7,
-  warnings = 8,  // reply message: one warning per line
+  put_if_absent_tx = 7,  // stores all items, or none if one of the keys exists
+  warnings = 8,          // reply message: one warning per line
   // Only for a host that was given a disk (offload_disk.h).
   unmount_disk = 9,  // succeeds when the engine has stopped using the disk for good
   probe_space = 10,  // status FULL if the engine has no room for a new value
@@ -57,15 +57,15 @@ struct WireItem {
   uint32_t size = 0;      // put: length of the value in bytes
   uint32_t capacity = 0;  // get: size of the buffer in bytes
   int64_t ttl_ms = 0;
-  uint32_t flags = 0;
+  uint32_t flags = 0;  // put: RAGFS_ENGINE_PREFERRED (ragfs_engine_v1.h)
   uint32_t key_size = 0;
 };
 static_assert(sizeof(WireItem) == 32);
 
 struct WireResult {
-  int32_t status = 0;
-  uint32_t size = 0;
-  int32_t engine_code = 0;
+  int32_t status = 0;       // a ragfs_engine_v1_status
+  uint32_t size = 0;        // get: length of the value in bytes
+  int32_t engine_code = 0;  // the SDK's error code, for messages; 0 = none
   uint32_t reserved = 0;
 };
 static_assert(sizeof(WireResult) == 16);

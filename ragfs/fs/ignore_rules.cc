@@ -43,6 +43,7 @@ IgnoreRules IgnoreRules::parse(std::string_view text) {
     if (only_dirs) line.remove_suffix(1);
     if (line.empty()) continue;
     // A leading or inner slash anchors the pattern to this directory. Other patterns match at any depth.
+    // The leading slash need not be removed, because GlobPattern ignores empty components.
     const bool anchored = line.find('/') != std::string_view::npos;
     Result<GlobPattern> pattern = GlobPattern::parse((anchored ? "" : "**/") + escape_braces(line));
     if (pattern) rules.rules_.push_back({std::move(*pattern), keep, only_dirs});

@@ -21,6 +21,7 @@ constexpr unsigned char ascii_lower(unsigned char c) { return c >= 'A' && c <= '
 char32_t lower(char32_t code) {
   if (code < 0x80) return ascii_lower(static_cast<unsigned char>(code));
   const locale_t utf8_locale = unicode_locale();
+  // take_code_point() returns a value above kMaxCodePoint for a byte that is not valid UTF-8.
   if (code > kMaxCodePoint || utf8_locale == nullptr) return code;
   return static_cast<char32_t>(towlower_l(static_cast<wint_t>(code), utf8_locale));
 }
@@ -50,7 +51,7 @@ std::strong_ordering compare_listing_names(std::string_view a, std::string_view 
     const char32_t y = lower(take_code_point(right));
     if (x != y) return x <=> y;
   }
-  if (left.empty() != right.empty()) return right.empty() <=> left.empty();
+  if (left.empty() != right.empty()) return right.empty() <=> left.empty();  // a prefix sorts first
   return a <=> b;
 }
 

@@ -36,7 +36,7 @@ struct ListingPage {
   std::vector<std::string> prefixes;  // CommonPrefixes; each ends with the delimiter
   std::string next;                   // continuation token; empty on the last page
   bool next_is_marker = false;        // the store responded in version 1, so `next` is a key
-  bool by_directory = false;          // the response names a delimiter
+  bool by_directory = false;          // the response has a delimiter, so subdirectories are in `prefixes`
 };
 // Errors: invalid_data.
 Result<ListingPage> parse_listing(std::string_view body);

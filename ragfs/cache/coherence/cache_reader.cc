@@ -50,6 +50,7 @@ template <typename Header, typename Get>
 inline Validity CacheReader::get_and_validate(const CachePath& at, const Observation& records, const Header& header,
                                               const Get& get) {
   if (!get()) return Validity::absent;
+  // Entries carry the epoch XOR a salt of their backend identity, so a new salt invalidates only that identity.
   return validate_entry(header, records, epochs_.current() ^ at.backend->salt, clock_);
 }
 
@@ -93,6 +94,8 @@ Observation CacheReader::observe(const CachePath& at, ObjectKind kind, bool exac
 
 // last_mutation() counts subtree mutations anywhere. This counts only those that affect the entry's shard, the subtree
 // /ACCOUNT/KIND/NAME. If the entry is still valid, returns true and advances `validated_at` for later hits.
+// Unlike records, the shard's last mutation may be read after the get, because it is never dropped. The clock is read
+// first, so that every mutation up to `sequence` is visible as running or as finished.
 bool CacheReader::skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash,
                                           std::atomic<uint64_t>& validated_at) const {
   const uint64_t sequence = table_.clock();
@@ -188,6 +191,9 @@ LookupResult CacheReader::make_result(const Query& query, Validity validity, Cac
     near_->count(NearCounter::stale);
     return {};
   }
+  // The caller can revalidate a file entry of another epoch against the backend's version. With `inherited: discard`
+  // it is a miss instead. That setting does not apply to a shared backend, which other processes write too: all its
+  // entries appear to be of another epoch (BackendDomain::write_salt), so that each hit is revalidated.
   const bool revalidates =
       revalidates_other_epochs_ || query.at.backend->use.shared || !rule_enabled(Rule::kInheritedDiscard);
   const bool has_version = query.kind == ObjectKind::file;
@@ -214,7 +220,7 @@ LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline 
   const Query in_provider{at, kind, key, deadline, Tier::provider};
   // The near cache holds no entries of shared backends, because they need revalidation on every read.
   if (near_ == nullptr || !near_->is_open() || at.backend->use.shared) {
-    tiers_.provider().prefetch(key.hash());
+    tiers_.provider().prefetch(key.hash());  // a hint for the CPU cache; does no I/O
     return lookup_in_tier(in_provider);
   }
   LookupResult result = lookup_in_tier({at, kind, key, deadline, Tier::near});
@@ -299,11 +305,13 @@ bool CacheReader::is_known_absent(const CachePath& at) {
   if (negatives_.size() == 0) return false;
   // The path may since have been created as a file or as a directory, so both of its records are checked.
   const Observation as_file = table_.observe_exactly(at.trail(), ObjectKind::file);
+  // Always ObjectKind::listing, unless a test disables Rule::kNegativeAncestors.
   const ObjectKind listing = invalidates_negative_entry(ObjectKind::listing) ? ObjectKind::listing : ObjectKind::file;
   const Observation as_listing = table_.observe_exactly(at.trail(), listing);
   const std::optional<NegativeCache::Absence> absence = negatives_.find(at.trail().self());
   if (!absence) return false;
-  // The records that would invalidate an entry of another epoch have been dropped.
+  // The records that would invalidate an entry of another epoch have been dropped. Negative entries store the epoch
+  // without a salt.
   if (absence->epoch != epochs_.current() && rule_enabled(Rule::kNegativeEpoch)) return false;
   if (!rule_enabled(Rule::kNegativeRecord)) return true;
   return !as_file.changed_since(absence->start) && !as_listing.changed_since(absence->start);

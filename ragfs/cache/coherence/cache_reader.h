@@ -82,6 +82,7 @@ class CacheReader {
                            const Get& get);
   template <typename Header, typename Get>
   Validity get_and_validate(const CachePath& at, const Observation& records, const Header& header, const Get& get);
+  // Reads the records that cover the entry: under their locks if `exactly`, else from the lock-free hash buckets.
   Observation observe(const CachePath& at, ObjectKind kind, bool exactly) const;
   bool skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash, std::atomic<uint64_t>& validated_at) const;
 

@@ -17,13 +17,13 @@ struct BackendDomain;
 class EpochSource {
  public:
   virtual ~EpochSource() = default;
-  // Called after the domain has left its epoch. Returns the next epoch if that requires no I/O. Otherwise returns 0 and
-  // calls EpochState::begin() later. Does not block.
+  // Called after the domain has ended its epoch; the cache is bypassed until the next one begins. Returns the next
+  // epoch if that requires no I/O. Otherwise returns 0 and calls EpochState::begin() later. Does not block.
   virtual uint64_t next_epoch() = 0;
   // Called when the provider responds again after an outage. Does not block.
   virtual void provider_reconnected() {}
-  // Called before the first mutation of a backend, and again after MutationGate::close(). An error rejects the
-  // mutation.
+  // Called before the first mutation of a backend, and again after MutationGate::close() has revoked the admissions.
+  // An error rejects the mutation.
   // Errors: read_only (the message names the process that holds the backend), those of the state directory.
   virtual Result<void> admit(const BackendDomain& backend) = 0;
   // The same for a child of fork(). It must not take a lock that a thread of the parent may have held.

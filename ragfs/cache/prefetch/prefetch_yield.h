@@ -17,8 +17,8 @@ class PrefetchYield {
   static constexpr size_t kReasons = 8;
   static constexpr uint32_t kWindow = 512;
   static constexpr uint32_t kMinSamples = 128;  // prefetches needed before a reason can be suspended
-  static constexpr uint32_t kMinUsedOneIn = 8;  // the required yield
-  static constexpr uint32_t kTrialEvery = 64;   // a suspended reason gets one trial per this many triggers
+  static constexpr uint32_t kMinUsedOneIn = 8;  // the required yield is 1 / kMinUsedOneIn
+  static constexpr uint32_t kTrialEvery = 64;   // a suspended reason gets one trial per this many prefetch requests
 
   void record_prefetch(size_t reason) noexcept {
     Cell& cell = cells_[reason];

@@ -24,6 +24,7 @@ std::string_view parent_view(std::string_view path) {
   return slash == 0 ? std::string_view("/") : path.substr(0, slash);
 }
 
+// The lock file to name in a conflict. An automatic lock has no lock_path, so the name is derived from the locked path.
 std::string reported_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
   if (!lock_path.empty()) return lock_path;
   return tree ? directory_lock_path(path) : sidecar_lock_path(path);
@@ -218,7 +219,8 @@ LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, cons
 
 Result<std::optional<LockConflict>> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests,
                                                                      const std::string& owner) {
-  // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
+  // Probe before add(). While another process holds the lock, each poll would otherwise put the locks into held_ for
+  // the duration of its I/O, and other threads would conflict with locks that are never granted.
   if (auto found = store_->probe(requests, owner); !found || *found) return found;
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
   {
@@ -424,6 +426,8 @@ Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view
     (*lease)->busy = true;
     parked = **lease;
   }
+  // Another process may adopt and release the lease, which would leave outdated locks in held_. They are therefore
+  // removed if the tokens alone exclude other owners. They stay if a lock has no token or its renewal failed.
   const bool tokens_suffice = store_ != nullptr && store_->park(parked.requests, parked.owner_id);
   const MutexLock lock(mutex_);
   Lease& lease = leases_.find(lease_ref)->second;
@@ -441,7 +445,9 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   };
   auto at = leases_.find(handoff.lease_ref);
   if (at != leases_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
-  // Each adoption changes the lease_ref, and old handoffs have none.
+  // The lease_ref is unknown if the lease has been adopted since, because each adoption assigns a new one. Handoffs of
+  // old OpenViking versions have no lease_ref. Search by owner and lock paths, and prefer a parked lease. A match that
+  // is not parked is either rejected below or adopted while it is still held.
   if (at == leases_.end()) {
     at = std::ranges::find_if(leases_, [&](const auto& entry) { return entry.second.parked && matches(entry.second); });
   }
@@ -450,10 +456,16 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   const Lease& lease = at->second;
   if (auto valid = check_claims(handoff, lease.requests); !valid) return std::unexpected(std::move(valid.error()));
   if (lease.busy || (lease.adopted && !lease.parked)) return handoff_error(handoff, "was already adopted");
+  // Only a handoff without a lease_ref may adopt a lease that was not handed off; see adopt().
   if (!lease.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
   return at->first;
 }
 
+// There are three cases:
+// - No lease of this process matches: adopt_remote() takes over the tokens of another process.
+// - A parked lease matches: adopt_local() replaces it with a new lease.
+// - A lease that is still held matches: a second lease joins its owner. Old OpenViking versions adopt without calling
+//   hand_off(), and later release both the original and the adopted lease.
 Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
   if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
   std::string lease_ref;
@@ -465,20 +477,20 @@ Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
     lease_ref = std::move(*found);
     if (!lease_ref.empty()) {
       Lease& lease = leases_[lease_ref];
-      lease.busy = lease.parked;
+      lease.busy = lease.parked;  // excludes other adopters; a lease that is still held must stay usable
       lease.adopted = true;
       source = lease;
     }
   }
   if (lease_ref.empty()) return adopt_remote(handoff);
   if (source.parked) return adopt_local(lease_ref, source, handoff);
-  // Old versions of OpenViking adopt a lease that is still held, and release both.
   if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
   return open_lease(source.requests, source.owner_id, /*adopted=*/true);
 }
 
 Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source,
                                            const LockHandoff& handoff) {
+  // An error leaves the lease parked for a retry. False means that a token expired or another process adopted it.
   const Result<bool> resumed = store_ == nullptr ? true : store_->resume(source.requests, source.owner_id);
   {
     const MutexLock lock(mutex_);

@@ -3,8 +3,12 @@
 // exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
 // or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
 // owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
-// A lease is held until it is released. With a LeaseStore, a lock also needs a token that excludes other processes.
-// A background thread renews the tokens, and waiters poll them. Bounds: kMaxLeases, kMaxConflicts.
+// A lease is held until it is released.
+//
+// An in-memory table excludes the other owners in this process. With a LeaseStore, a lock also needs a token: a value
+// in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
+// and waiters poll them. A "lock path" is the name of a lock's file (lock_names.h); with Redis it is the locked path.
+// Bounds: kMaxLeases, kMaxConflicts.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
 // or destroy the object.
 #pragma once
@@ -135,8 +139,8 @@ class LeaseManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     bool parked = false;  // handed off and not yet adopted
-    bool adopted = false;
-    // False while the lease is parked and only its tokens exclude other owners: another process may have released it.
+    bool adopted = false;  // created by adopt(), or already the source of an adoption
+    // Whether its locks are in held_. False while the lease is parked and its tokens alone exclude other owners.
     bool in_table = true;
     bool busy = false;  // a release, handoff or adoption is updating its tokens
   };
@@ -159,10 +163,13 @@ class LeaseManager {
   void erase_lost_handoffs();
   // The local lease that a handoff refers to; "" if there is none. Errors: as adopt().
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
+  // Replaces the parked lease `lease_ref` with a new lease. `source` is a copy of it; the caller has marked it busy.
   Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
+  // Takes over the tokens that another process has parked, and opens a lease for them.
   Result<LeaseRef> adopt_remote(const LockHandoff& handoff);
   // Returns the owner ID of `owner_lease`, or a new ID if it is "". Errors: invalid_argument; would_block.
   Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
+  // Registers a new lease for locks that are already in held_.
   LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
       RAGFS_EXCLUDES(mutex_);
   // Returns nullptr if the lease is unknown, parked or busy.

@@ -1,8 +1,8 @@
 // LeaseStore: path locks that exclude other processes. LeaseManager calls it after excluding the threads of this
 // process.
 //
-// Each lock is a token in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is not renewed
-// within the expiry is stale, and any process may remove it. No method waits for a lock.
+// Each lock is a token (lock_token.h) in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is
+// not renewed within the expiry is stale, and any process may remove it. No method waits for a lock.
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 

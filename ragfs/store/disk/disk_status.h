@@ -1,4 +1,4 @@
-// DiskStatus: the lifecycle state of one disk tier. Its parts check it before they start I/O.
+// DiskStatus: the lifecycle state of one disk tier. The tier's components check it before they start I/O.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -17,7 +17,7 @@ enum class DiskState : uint8_t {
   recovering,  // serving while existing buckets are still being indexed
   suspended,   // a system call hangs; no new I/O starts until it returns
   fenced,      // out of service; only a new DiskTier can use the directory again
-  closed,
+  closed,      // set_closing() was called; the shutdown may still be in progress
 };
 
 class DiskStatus {

@@ -29,7 +29,8 @@ class ReadPool {
 
   enum class Outcome : uint8_t { done, timed_out, full, stopped };
   // Runs `job` on a pool thread and waits for it. After `timed_out`, the job may still run. `give_up` is
-  // polled while waiting, and the result is `timed_out` once it returns true.
+  // polled while waiting, and the result is `timed_out` once it returns true. After `full` (the queue has `max_queued`
+  // jobs) or `stopped`, the job never runs.
   Outcome run(std::function<void()> job, Deadline deadline, const std::function<bool()>& give_up);
   // Waits for running jobs and discards queued ones.
   void stop();
@@ -37,7 +38,7 @@ class ReadPool {
  private:
   struct Job {
     std::function<void()> work;
-    bool dropped = false;  // written before `finished` is set
+    bool dropped = false;  // discarded by stop(); written before `finished` is set
     OneShotEvent finished;
   };
   void work();
