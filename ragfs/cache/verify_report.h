@@ -11,7 +11,7 @@ namespace ragfs {
 
 struct VerifyReport {
   static constexpr size_t kMaxPaths = 100;
-  static constexpr size_t kMaxDirectories = 1'000'000;  // queued at a time
+  static constexpr size_t kMaxDirectories = 1'000'000;  // limit on the directories that wait to be scanned
 
   uint64_t scanned_paths = 0;                 // backend paths visited
   uint64_t objects = 0;                       // cached entries found

@@ -88,7 +88,7 @@ ExitCode run_ls(Session& session, const LsOptions& options) {
       list.add(json_text(std::move(item)));
     }
     Json json = json_with_name("path", path.text());
-    json["entries"] = Json::array();
+    json["entries"] = Json::array();  // a placeholder, which print_json() fills with the serialized `list`
     console.print_json(std::move(json), "entries", std::move(list));
     return ExitCode::ok;
   });
@@ -104,7 +104,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
   return with_path(session, "tree", options.path, [&](Instance& instance, const Context& context, PathView path) {
     TreeOptions request;
     request.show_hidden = options.all;
-    if (options.limit) request.node_limit = limit_plus_one(options.limit);
+    if (options.limit) request.node_limit = limit_plus_one(options.limit);  // the extra entry reveals truncation
     request.level_limit = options.levels;
     ExitCode code = ExitCode::ok;
     request.on_unreadable = report_skipped(session, "tree", code);
@@ -161,7 +161,7 @@ ExitCode run_stat(Session& session, const std::vector<std::string>& raw_paths) {
     }
     return code;
   };
-  const ExitCode code = with_paths(session, "stat", raw_paths, 1'000, print_batch);
+  const ExitCode code = with_paths(session, "stat", raw_paths, /*batch_size=*/1'000, print_batch);
   if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }

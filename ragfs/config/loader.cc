@@ -14,6 +14,7 @@ namespace ragfs {
 Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts,
                             const CompleteConfig& complete) {
   const bool is_ov_conf = is_json_document(text);
+  // OpenViking substitutes environment variables in its file, so the loader does too. RAGFS's YAML has no substitution.
   const std::string expanded = is_ov_conf ? expand_variables(text) : std::string();
   auto document = parse_document(is_ov_conf ? std::string_view(expanded) : text, file);
   if (!document) return std::unexpected(document.error());
@@ -35,10 +36,13 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   config.command_warnings = std::move(report.command_warnings);
   // Check the rules between fields only if every field is valid. Otherwise one mistake could be reported twice.
   if (!report.errors.empty()) return fail(ErrorCode::config, fmt::format("{}", fmt::join(report.errors, "\n")));
+  // A RAGFS document has no keys for literal secrets, so the translation omits them. They are copied from the text.
   if (is_ov_conf) add_ov_conf_secrets(expanded, config);
   if (complete) complete(config);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // OpenViking accepts unused keys in its file.
+  // An unused key is valid, but has no effect because of another key: for example, a `redis` section with provider
+  // embedded. It is an error, except in two cases that only cause a warning: its feature was turned off explicitly, or
+  // the file is an ov.conf, in which OpenViking accepts such keys.
   if (auto used = reject_unused_keys(config); !used && !is_ov_conf) return std::unexpected(used.error());
   for (UnusedKey& key : find_unused_keys(config)) config.warnings.push_back(std::move(key.message));
   return config;

@@ -1,5 +1,5 @@
-// Finds configuration keys that are set but have no effect because of another key. Invalid values are the job of
-// Config::validate().
+// Finds unused keys: configuration keys that are set but have no effect because of another key. The parser reports
+// unknown keys, and Config::validate() reports invalid values.
 // Thread safety: pure functions.
 #pragma once
 

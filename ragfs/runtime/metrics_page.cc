@@ -18,7 +18,8 @@ prometheus::ClientMetric& add_series(prometheus::MetricFamily& family, const Met
   return series;
 }
 
-// Providers list the samples of one family next to each other.
+// Providers list the samples of one family next to each other. The metrics of the disk tier and of the near cache are
+// reported through the provider too, but are exported under their own prefixes.
 void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& metrics) {
   std::string last;
   for (const ProviderMetric& metric : metrics) {
@@ -35,7 +36,8 @@ void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& 
   }
 }
 
-// Exports every second bucket, in seconds.
+// Converts the histogram to cumulative buckets with bounds in seconds. Each bucket is a Prometheus series, so only
+// every second bound is exported.
 void add_latency(MetricsPage& page, const MetricsPage::Labels& labels, const LatencySnapshot& latency) {
   std::vector<MetricsPage::Bucket> buckets;
   uint64_t count = 0;
@@ -68,6 +70,7 @@ void add_cache_counters(MetricsPage& page, const CacheReport& report) {
     const auto& [name, value] = report.counters[i];
     page.begin_family(fmt::format("ragfs_cache_{}_total", name), MetricsPage::Type::counter,
                       fmt::format("Cache: {}.", name));
+    // The per-mount counters come first, in the same order in the totals and in each mount. The rest have only a total.
     if (report.mounts.empty() || i >= report.mounts[0].counters.size()) {
       page.sample({{"provider", report.provider}}, static_cast<double>(value));
       continue;

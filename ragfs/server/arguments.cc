@@ -18,6 +18,7 @@ Result<Path> checked_path(const Caller& caller, std::string_view text) {
   auto path = Path::parse(text);
   if (!path) return path;
   if (!path->view().is_within(caller.root)) {
+    // The message contains only the caller's own path and root, so it is exempt from redaction (redaction.h).
     return fail_client_safe(ErrorCode::permission_denied,
                             fmt::format("{}: outside this token's root {}", path->text(), caller.root.text()));
   }

@@ -60,6 +60,7 @@ std::string_view missing_scope(const Scopes& scopes, Access access) {
 std::string subject_of(const Target& target, const HttpRequest& request) {
   std::vector<std::string> paths;
   if (const std::string* path = target.parameter("path")) paths.push_back(*path);
+  // The size limit avoids parsing a large body again only for an error message. A rename names two paths.
   if (request.method == "POST" && request.body.size() <= 2 * kMaxPathBytes) {
     const Json body = Json::parse(request.body, nullptr, /*allow_exceptions=*/false);
     for (const char* field : {"path", "newPath"}) {
@@ -125,6 +126,7 @@ Caller Dispatcher::authenticate(const HttpRequest& request) const {
 }
 
 std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access access, std::string_view method) const {
+  // ID 0 means that the request has no valid token.
   if (access != Access::open && caller.id == 0 && !tokens_.empty()) {
     services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
     return error_reply(401, "permission_denied", "a valid bearer token is required");
@@ -200,6 +202,7 @@ HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequ
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
     Call call = make_call(admission, request);
+    // The deadline passed, or the request was cancelled, while it waited for a worker.
     if (call.context.should_stop())
       return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
     if (auto rejection = admission.rules->check_body(request)) return *std::move(rejection);

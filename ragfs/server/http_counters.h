@@ -29,9 +29,10 @@ struct HttpCounters {
   Counter body_bytes_in{0};
   Counter body_bytes_out{0};
   Counter buffered_bytes{0};  // gauge: request bodies and large responses in memory
-  Counter log_lines_lost{0};
+  Counter log_lines_lost{0};  // lines that the access log dropped
 
-  // Bucket i counts latencies below 2^(i + 5) microseconds (32 us to 16.8 s). The last bucket has no upper bound.
+  // Bucket i has the exclusive upper bound 2^(i + 5) microseconds (32 us to 16.8 s). The last bucket has no upper
+  // bound. The counts are not cumulative.
   static constexpr size_t kBuckets = 21;
   static constexpr uint64_t bound_us(size_t bucket) { return uint64_t{1} << (bucket + 5); }
   std::array<Counter, kBuckets> latency{};

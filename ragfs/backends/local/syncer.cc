@@ -44,7 +44,8 @@ bool Syncer::try_syncfs(std::span<const int> fds) {
     struct stat status = {};
     return files_.fstat(fd, &status) == 0 && status.st_dev == first.st_dev;
   });
-  // syncfs reports the write errors of any file since its descriptor was opened; fsync then shows which file failed.
+  // syncfs reports the write errors of the whole file system since its descriptor was opened, so sync_files() needs the
+  // oldest descriptor first. The error does not identify a file. After a failure, the caller therefore fsyncs each one.
   return one_device && retry_interrupted([&] { return files_.syncfs(fds.front()); }) == 0;
 }
 

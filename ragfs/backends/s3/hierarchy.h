@@ -15,8 +15,9 @@
 
 namespace ragfs::s3 {
 
-// Returns whether the store is hierarchical. `page` is a listing of `prefix`. While the answer is unknown, this sends
-// one GET for a directory's name.
+// Returns whether the store is hierarchical, and remembers the answer for the endpoint. While the answer is unknown,
+// this takes a directory from `page`, a listing of `prefix`, and sends one GET for its name without the final slash.
+// Only a hierarchical store returns a directory object for that name. Returns false if the test is inconclusive.
 bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page);
 
 // Like Bucket::list() without a delimiter, but lists each directory separately.
@@ -26,8 +27,9 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
 // Removes the common prefixes that have no key below them.
 Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes);
 
-// Checks that each key can be written, and deletes leftover directories of the same name. Does nothing at other stores.
-// Errors: not_a_directory, is_a_directory.
+// Call before writing `keys`. Checks that each key can be written, and deletes leftover directories of the same name.
+// Returns one result per key. All are successful unless the store is known to be hierarchical.
+// Errors: not_a_directory (an ancestor is a file); is_a_directory (keys exist below it); those of the requests.
 std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys);
 
 }  // namespace ragfs::s3

@@ -9,9 +9,9 @@ namespace ragfs {
 
 struct WarmReport {
   uint64_t keys = 0;       // hot keys that were looked up
-  uint64_t cached = 0;     // already cached
+  uint64_t cached = 0;     // already cached, or revalidated
   uint64_t read = 0;       // read from the backend
-  uint64_t bytes = 0;      // of those reads
+  uint64_t bytes = 0;      // total size of the entries read from the backend
   uint64_t not_found = 0;  // no longer exist
   uint64_t failed = 0;     // could not be read
 };

@@ -50,8 +50,10 @@ class ClusterRouter final : public Router {
   Result<SlotOwners> read_map();
   // Returns true if every slot with a new owner was migrated rather than taken over.
   bool all_changes_are_migrations(const SlotOwners& before, const SlotOwners& after);
+  // Runs before the first map is published, because the first connection to each node changes the Incarnation.
   void connect_to_all(const SlotOwners& owners);
   void publish(SlotOwners owners);
+  // Destroys the pools in retired_ that no caller uses. This can block, so it runs on the background thread.
   void destroy_retired_pools();
 
   ClientContext& context_;

@@ -112,7 +112,7 @@ Result<void> Transport::tls_handshake(Deadline deadline) {
   for (;;) {
     const auto progress = tls_->handshake();
     if (!progress) return fail(progress.error().code, fmt::format("redis {}: {}", server_, progress.error().message));
-    if (progress->bytes > 0) return {};
+    if (progress->bytes > 0) return {};  // the handshake has finished
     if (auto ready = wait_for(progress->want, "TLS handshake", deadline); !ready) return ready;
   }
 }
@@ -139,6 +139,7 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
 }
 
 Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadline deadline) {
+  // With TLS, decrypted data may be buffered although the socket is not readable, so the read must come first.
   if (expect_wait && tls_ == nullptr) {
     if (auto ready = wait(POLLIN, "receive", deadline); !ready) return std::unexpected(ready.error());
   }

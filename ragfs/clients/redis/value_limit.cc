@@ -14,6 +14,7 @@ namespace {
 constexpr int64_t kConfiguredLimitTtlMs = 1'000;
 constexpr int64_t kProbedLimitTtlMs = 60'000;  // longer, because a probe costs a connection and a large transfer
 
+// A server setting that limits the size of a value to (the setting's number / divisor - margin_bytes).
 struct LimitSetting {
   std::string_view name;
   std::string_view prefix;  // of the number in the setting's value
@@ -23,12 +24,12 @@ struct LimitSetting {
 constexpr std::array<LimitSetting, 4> kLimitSettings = {{
     {"proto-max-bulk-len", "", 1, 0},
     {"client-query-buffer-limit", "", 1, ValueLimit::kMarginBytes},
-    {"client-output-buffer-limit", "normal ", 1, ValueLimit::kMarginBytes},  // the value could not be read back
+    {"client-output-buffer-limit", "normal ", 1, ValueLimit::kMarginBytes},  // limits the reply to a later GET
     {"maxmemory", "", 2, 0},  // the value and the buffer that receives it would evict all other keys
 }};
 
 // Sends a SET with an invalid option, which the server reads completely and then rejects. Errors: unavailable if the
-// command was not read completely; would_block if the time did not suffice.
+// command was not read completely; would_block if the deadline passed.
 Result<void> probe_value_size(NodePool& pool, std::string_view key, size_t bytes, Deadline deadline) {
   std::string command = encode_command({"SET", key, "", "SIZEPROBE"});
   fill_empty_argument(command, {std::string(bytes, ' ')});
@@ -80,7 +81,7 @@ Result<void> ValueLimit::learn(NodePool& pool, std::string_view key, size_t byte
   const Result<void> probed = probe_value_size(pool, key, bytes, deadline);
   if (probed) known.accepted_bytes = bytes;
   if (probed || probed.error().code != ErrorCode::unavailable) return probed;
-  // The size is the cause only if the same command works without it.
+  // The probe may have failed because of an outage. The size is the cause only if a probe with an empty value succeeds.
   if (auto control = probe_value_size(pool, key, 0, deadline); !control) return control;
   const bool is_bulk_limit = probed.error().message.contains("invalid bulk length");
   known.limit = {bytes - 1, is_bulk_limit ? "proto-max-bulk-len" : "proto-max-bulk-len or client-query-buffer-limit"};

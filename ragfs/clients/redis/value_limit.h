@@ -45,7 +45,7 @@ class ValueLimit {
   };
 
   Result<void> check_large(std::string_view key, uint16_t slot, size_t bytes, Deadline deadline);
-  // Extends `known`, so that it decides about `bytes`.
+  // Updates `known` from the server's configuration or from a probe, so that it either accepts or rejects `bytes`.
   Result<void> learn(NodePool& pool, std::string_view key, size_t bytes, Knowledge& known, Deadline deadline) const;
 
   ClientContext& context_;

@@ -29,7 +29,8 @@ class DiskProber {
              DiskCounters& counters, const BucketSet& buckets)
       : config_(config), log_(log), io_(io), fence_(fence), status_(status), counters_(counters), buckets_(buckets) {}
 
-  // A read is bad if it fails with an ErrnoClass::check error, is too short, or returns an invalid disk record.
+  // A read is bad if it fails with an errno that may indicate a disk failure (ErrnoClass::check), is too short, or
+  // returns an invalid disk record.
   void record_good_read();
   // These two return true if a probe is due. The caller then wakes the thread that calls probe_if_due().
   [[nodiscard]] bool record_bad_read();

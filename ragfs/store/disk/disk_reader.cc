@@ -25,6 +25,7 @@ struct DiskReader::Request {
         start(entry.offset / kBlockBytes * kBlockBytes),
         buffer(round_up(uint64_t{entry.offset} + entry.size, kBlockBytes) - start, alignment) {}
 
+  // The length to read: whole blocks, as direct I/O requires, but none after the last block of the data file.
   uint64_t bytes() const {
     return std::min(start + buffer.capacity(), round_up(bucket->data_bytes, kBlockBytes)) - start;
   }
@@ -48,6 +49,7 @@ DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatu
       prober_(prober),
       reclaimer_(reclaimer),
       progress_(clock_, config.read_threads),
+      // io_uring bypasses PosixFiles, so it is used only if PosixFiles passes its calls straight to the kernel.
       rings_(config.io_uring && io.is_kernel() ? RingPool::open(config.read_threads) : nullptr),
       pool_(config.read_threads, config.read_queue) {}
 
@@ -64,13 +66,16 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
   std::shared_ptr<OwnedFd> fd;
   std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
-  // The index entry outlived its bucket. A restart cannot recover that bucket, so drop the entry without a tombstone.
+  // The bucket was evicted, which deletes its meta file. A restart cannot recover the record, so a later erase needs no
+  // tombstone and the index entry can be dropped.
   if (bucket == nullptr) {
     index_.drop(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
+  // The data file is missing, but the meta file may still list the record. If the data file reappears, a restart
+  // recovers the record. The entry is therefore only hidden: an erase must find it in order to log a tombstone.
   if (bucket->gone.load()) {
-    index_.mark_unreadable(hash, entry->bucket);  // hides the entry, but keeps it so that an erase logs a tombstone
+    index_.mark_unreadable(hash, entry->bucket);
     return miss(DiskCounter::misses);
   }
   if (fd != nullptr && !buckets_.direct()) {
@@ -102,6 +107,8 @@ bool DiskReader::stalled() {
 ReadPool::Outcome DiskReader::submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                                      Deadline deadline) {
   const auto read_in_pool = [&] {
+    // Stop waiting before the deadline if the disk is stalled and more than `read_threads` reads are in flight.
+    // Otherwise a hung disk could block as many callers as the queue holds.
     const auto give_up = [this] { return progress_.saturated() && stalled(); };
     return pool_.run([this, request] { read_blocking(*request); }, deadline, give_up);
   };
@@ -153,7 +160,8 @@ std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view k
     index_.mark_unreadable(entry.hash, entry.bucket);
     return miss(DiskCounter::vanished_files);
   }
-  // The error may be transient, so the entry stays readable.
+  // The error may be transient, so the entry stays readable. Only an errno that may indicate a disk failure, such as
+  // EIO, counts as a bad read.
   if (request.result < 0) {
     if (errno_class(-request.result) == ErrnoClass::check) record_bad_read();
     return miss(DiskCounter::read_errors);
@@ -194,6 +202,7 @@ std::optional<DiskHit> DiskReader::miss(DiskCounter reason) {
   return std::nullopt;
 }
 
+// After several consecutive bad reads, the reclaimer's thread runs a probe: a write and read-back test of the disk.
 void DiskReader::record_bad_read() {
   if (prober_.record_bad_read()) reclaimer_.wake();
 }
