@@ -15,6 +15,7 @@ using py::arg;
 constexpr const char* kNoStream = "Streaming not supported in binding mode";
 constexpr int64_t kDefaultMaxRetries = 3;
 
+// Maps a negative number to 0. For read(), the default `size` of -1 thus becomes 0, which reads to the end of the file.
 uint64_t non_negative(py::handle object, const char* argument) {
   return static_cast<uint64_t>(std::max<int64_t>(number_of(object, argument), 0));
 }
@@ -50,6 +51,7 @@ py::object write(BoundClient& self, py::handle path, py::handle data, py::handle
   return py::str(fmt::format("Written {} bytes", written));
 }
 
+// Parses an octal string such as "755". The error texts are those of Rust's integer parser, as in upstream RAGFS.
 uint32_t mode_of(py::handle mode) {
   const std::string text(text_of(mode, "mode"));
   const auto reject = [&](const char* reason) {
@@ -74,6 +76,7 @@ py::object glob(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.show_hidden = flag_of(show_hidden, "show_hidden");
   options.page_size = limit_of(page_size, "page_size");
   options.level_limit = limit_of(level_limit, "level_limit");
+  // None selects the first page, but an empty token is an error. The reader is therefore told whether one was passed.
   const auto token_text = optional_text(token, "continuation_token");
   options.token = token_text.value_or("");
   SkippedPaths skipped;

@@ -30,8 +30,8 @@ enum class ErrorCode : uint8_t {
   serialization,
   network,
   timeout,
-  would_block,  // the object is busy; a retry may succeed
-  context_missing,
+  would_block,      // the object is busy; a retry may succeed
+  context_missing,  // never returned by this implementation
   internal,
   // Returned by cache providers.
   unavailable,       // the provider cannot be reached: connection refused, circuit breaker open, or closed
@@ -45,7 +45,7 @@ enum class ErrorCode : uint8_t {
   lock_conflict,      // another owner holds a conflicting path lock
   stale_handle,       // the handle's file was renamed, removed or unmounted
   not_supported,      // this build or backend lacks the feature
-  cancelled,
+  cancelled,          // abandoned: the caller was interrupted or stopped reading, or a related operation failed
 };
 
 inline constexpr size_t kErrorCodeCount = static_cast<size_t>(ErrorCode::cancelled) + 1;

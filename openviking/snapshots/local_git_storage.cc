@@ -2,6 +2,9 @@
 //
 // Loose objects do not go through libgit2, because it reports a file that it may not access as missing, and does not
 // replace a file that a power failure has truncated.
+//
+// Objects are written without a sync. swap_ref() calls syncfs() twice: before it renames the new ref into place, so
+// that a ref never points to objects that are not durable, and afterwards, to make the rename durable.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <string.h>
@@ -84,7 +87,8 @@ class LocalGitStorage final : public GitStorage {
   ClientResult<void> write_objects(std::span<const LooseObject> objects) override {
     for (const LooseObject& object : objects) {
       const std::string path = path_of(object_path(object.oid));
-      // An intact copy may be durable already, unlike its replacement.
+      // Keep an intact copy. An earlier commit may depend on it, and a power failure could truncate its replacement,
+      // which is not synced until swap_ref().
       std::string old;
       if (read_whole_file(files_, path, old) == 0 && decode_loose_object(object.oid, old, UINT64_MAX)) continue;
       int error = create_parent_directories(path);
@@ -122,6 +126,8 @@ class LocalGitStorage final : public GitStorage {
       return ref_store_error(describe_errno(path, error));
     }
     // An flock on the directory serializes the updates. The kernel releases it if the process dies.
+    // A child of fork() must not inherit the descriptor, because its copy would keep the lock held. fork() is deferred
+    // until close_on_fork() has registered it.
     std::optional<DeferFork> defer_fork(std::in_place);
     const OwnedFd lock(files_, files_.openat(AT_FDCWD, directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
     const ForkGuard lock_guard = close_on_fork(lock.get());

@@ -9,6 +9,8 @@
 namespace ragfs {
 namespace {
 
+// Returns nullptr if the mount does not prefetch. That includes a shared mount (other processes write its backend),
+// where even a hit on a prefetched entry needs a backend call to revalidate it.
 std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& domain) {
   PrefetchExecutor* const executor = domain.prefetch_executor();
   if (executor == nullptr || !mount.is_cacheable() || mount.is_shared() || domain.in_child()) return nullptr;
@@ -54,6 +56,7 @@ std::vector<Result<WriteResult>> CachedFileSystem::write_many(const Context& ctx
 }
 
 std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  // The result must equal that of copying the items in order, so items that depend on each other are copied one by one.
   const bool together = writes_.should_batch(items.size()) && are_independent(items);
   return together ? writes_.copy_many(ctx, items) : FileSystem::copy_many(ctx, items);
 }

@@ -62,7 +62,7 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     if (console.json()) {
       Json json = json_with_name("path", path.text());
       json["more"] = truncated;
-      json["entries"] = Json::array();
+      json["entries"] = Json::array();  // a placeholder; print_json() writes the elements into it
       console.print_json(std::move(json), "entries", agent_entries_json(*entries));
     } else {
       print_agent_entries(console, *entries);

@@ -187,6 +187,7 @@ Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std:
   }
   const std::string place = config.place("storage.agfs.cache.provider");
   CacheConfig cache = config.cache;
+  // A provider with disks records their mount points in the state directory (mount_check.h).
   if (!cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty()) {
     cache.state_dir = make_state_dir(config).value_or("");  // state_directory() reports a failure
   }
@@ -252,6 +253,8 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   RecoveryConfig recovery;
   recovery.name_space = name_space_;
   recovery.state_dir = *std::move(directory);
+  // Writer locks are byte-range locks on existing directories (identity_locks.h). "/" is common to processes that have
+  // different state directories, and needs no write permission.
   recovery.lock_dir = "/";
   recovery.off = !with_cache_ || off_;
   recovery.persistent_entries = provider_->capabilities().outlives_process;
@@ -305,14 +308,20 @@ Result<ProcessCache::BackendAccess> ProcessCache::acquire(const BackendUse& back
   }
   access.enabled = true;
   if (backend.process_local || backend.identity.empty()) return access;
-  // With expected external writers, a shared lock only keeps out processes that need exclusive access.
+  // An exclusive lock allows hits without revalidation. A mount with `revalidate_ms` expects other writers and asks for
+  // a shared lock, which conflicts only with an exclusive one. lock_backend() also returns a shared lock if
+  // `cache.shared` is set, if other processes write the backend, or if they might not see the lock.
   const LockKind preferred = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
   const Result<LockKind> kind = recovery_->lock_backend(
       {hash64(backend.identity), backend.enclosing, backend.directories}, preferred, &access.lock_problem);
+  // read_only means that another process holds a conflicting lock. The mount still opens, read-only and uncached.
   if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
   access.enabled = kind.has_value();
   if (!kind) access.lock_conflict = kind.error().message;
+  // During open(), a conflict makes RecoveryManager turn the whole cache off. Later calls then return early, above, and
+  // report the saved reason.
   if (!kind && domain_ == nullptr) lock_conflict_ = access.lock_conflict;
+  // With `revalidate_ms`, the user accepts that much staleness, so entries are revalidated by age, not on every hit.
   access.shared = kind && *kind == LockKind::shared && !backend.changes_outside;
   return access;
 }
@@ -335,8 +344,8 @@ Result<void> ProcessCache::leave(Deadline deadline) {
   return closed;
 }
 
-// Old counts are at least halved, so that this run's reads rise to the top. Their total stays below the threshold at
-// which HotKeys decays its counts.
+// Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
+// kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
 bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
   HotKeysOfBackend saved;
   {

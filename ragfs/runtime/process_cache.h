@@ -52,7 +52,7 @@ class ProcessCache {
 
   struct BackendAccess {
     bool enabled = false;       // the mount may use the cache
-    bool shared = false;        // other processes write it, so every hit must be revalidated
+    bool shared = false;        // other processes may write it and `revalidate_ms` is unset: revalidate every hit
     std::string lock_conflict;  // if another process holds the writer lock: an error that names it
     std::string lock_problem;   // why the lock may not exclude other writers; empty if it is reliable
   };

@@ -1,4 +1,5 @@
 // Routes for health, readiness, version, capabilities and metrics, and for cache statistics and administration.
+// The fields `gitCommit`, `buildTime` and `mounts.pending` are constant. They exist for compatibility with AGFS's API.
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"

@@ -7,14 +7,15 @@
 namespace ragfs {
 namespace {
 
-// The tree lock is an advisory lock with an arbitrary number; such locks are local to a database. READ COMMITTED is
-// explicit because a stricter default level would take its snapshot before the lock is granted, and miss the commits of
-// the previous holder.
+// The tree lock (dialect.h) is an advisory lock with an arbitrary number; such locks are local to a database. READ
+// COMMITTED is explicit because a stricter default level would take its snapshot before the lock is granted, and miss
+// the commits of the previous holder.
 constexpr std::string_view kBegin =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock_shared(7261676673)";
 constexpr std::string_view kBeginExclusive =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock(7261676673)";
 
+// random() returns a double in [0, 1). The factor 9e15 is just below 2^53, the limit of exact integers in a double.
 constexpr std::string_view kPostgresTables = R"sql(
 CREATE TABLE files (
   path TEXT COLLATE "C" PRIMARY KEY,

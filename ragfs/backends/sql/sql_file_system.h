@@ -4,6 +4,9 @@
 // of upstream RAGFS. Every mutation is one transaction and is retried on conflicts. Names must be UTF-8, because paths
 // are stored as text.
 //
+// A conflict is a failure after which the whole operation can safely be repeated: a lock conflict or deadlock, a
+// duplicate key from a concurrent insert, or a connection that was lost before COMMIT was sent.
+//
 // Thread-safety: all methods may be called from any thread; they share a bounded connection pool. No connection is held
 // during a callback.
 #pragma once
@@ -93,6 +96,7 @@ class SqlFileSystem final : public FileSystem {
   Result<void> prepare_database();
   // Repeats a failed `attempt(bool& conflict)`. A busy SQLite database (would_block) is retried until busy_deadline().
   // Any other failure is retried only if the attempt set `conflict`, up to kMaxAttempts attempts.
+  // A conflict or would_block that is not retried goes through conflict_to_timeout(); other errors are returned as is.
   template <typename Attempt>
   auto with_retries(const Context& ctx, const Attempt& attempt);
   // Runs `operation` without a transaction, and retries it on conflicts.
@@ -142,7 +146,7 @@ auto SqlFileSystem::with_retries(const Context& ctx, const Attempt& attempt) {
 template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlFileSystem::query(const Context& ctx, Operation operation) {
   return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
-    auto connection = pool_.take(ctx.deadline, false);
+    auto connection = pool_.take(ctx.deadline, /*for_writing=*/false);
     if (!connection) return std::unexpected(std::move(connection.error()));
     FileTable table(**connection, dialect_, ctx.deadline);
     auto result = operation(table);
@@ -155,7 +159,7 @@ template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlFileSystem::transact(const Context& ctx, TreeLock tree_lock,
                                                                     Operation operation) {
   return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
-    auto connection = pool_.take(ctx.deadline, true);
+    auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
     if (!connection) return std::unexpected(std::move(connection.error()));
     const std::string_view begin = tree_lock == TreeLock::shared ? dialect_.begin : dialect_.begin_exclusive;
     auto transaction = sql::Transaction::begin(**connection, begin, ctx.deadline);

@@ -4,7 +4,10 @@
 // - `version` changes with the content. It has a random default, and a trigger renews it if an UPDATE does not.
 // - `parts` is the `owner` of a large file's rows in `file_parts`, or 0 if the content is in `data`. A trigger deletes
 //   those rows if upstream overwrites the file.
+// - `mod_nanos` is the fractional part of `mod_time`, which is in seconds.
 // `data` is the last column, so that reading metadata does not load the overflow pages of a large file.
+//
+// The table `file_tree` has one row, with the key `one` = 1. It holds the tree ID, a random UUID (initialize_tree()).
 #include <fmt/format.h>
 #include <sys/stat.h>
 
@@ -15,6 +18,8 @@ namespace {
 
 using sql::Connection;
 
+// In `dir`, replace() yields all characters of the path except '/', so rtrim() strips everything after the last '/'.
+// random() is halved because abs() fails on the smallest 64-bit integer.
 constexpr std::string_view kFilesTable = R"sql(
 CREATE TABLE files (
   path TEXT PRIMARY KEY,
@@ -41,6 +46,7 @@ BEGIN
 END;
 )sql";
 
+// Runs at every start. The DELETE removes the parts that upstream leaves behind when it deletes a large file.
 constexpr std::string_view kAuxiliaryTables = R"sql(
 CREATE TABLE IF NOT EXISTS file_parts (
   owner INTEGER NOT NULL, part INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (owner, part));

@@ -7,6 +7,7 @@
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
 //   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue. While the rate is
 //   too high, the monitor wakes only once per window.
+//   The rate counts the hits and misses of all owners, for files and listings.
 // - A task starts only if a recent window had a rate of at most `busy_reads_per_second`.
 // - If the rate stays higher for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
@@ -83,6 +84,7 @@ class PrefetchExecutor {
   static constexpr int64_t kSleepAfterNs = 100 * kTickNs;  // after the last submit()
 
   bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }
+  // True if a task may start: throttling is disabled, or the last measurement is still valid and showed a low rate.
   bool may_begin() const RAGFS_REQUIRES(mutex_);
   // True if the monitor is not needed: the queue is empty, the rate is low and no task has arrived recently.
   bool may_sleep() const RAGFS_REQUIRES(mutex_);

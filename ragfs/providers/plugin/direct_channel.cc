@@ -24,11 +24,11 @@ struct DirectChannel::Shared {
   CondVar changed;
   std::unique_ptr<Plugin> plugin RAGFS_GUARDED_BY(mutex);
   std::optional<Error> last_failure RAGFS_GUARDED_BY(mutex);
-  uint64_t starts RAGFS_GUARDED_BY(mutex) = 0;
-  uint64_t failures RAGFS_GUARDED_BY(mutex) = 0;
+  uint64_t starts RAGFS_GUARDED_BY(mutex) = 0;    // finished attempts to open the plugin
+  uint64_t failures RAGFS_GUARDED_BY(mutex) = 0;  // those that failed
   uint32_t active_calls RAGFS_GUARDED_BY(mutex) = 0;
   bool closing RAGFS_GUARDED_BY(mutex) = false;
-  bool opening RAGFS_GUARDED_BY(mutex) = true;
+  bool opening RAGFS_GUARDED_BY(mutex) = true;  // open_with_retries() is still running
 };
 
 class DirectChannel::CallGuard {
@@ -139,6 +139,7 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
     items[i].value =
         mostly_used ? std::move(buffers[i]).take(calls[i].size) : Bytes::copy({buffers[i].data(), calls[i].size});
   }
+  // Each item has its own status. The result is only the text for those that failed (Channel::call()).
   std::string message = guard.plugin()->last_error();
   refresh_incarnation(failed);
   return message;
@@ -194,6 +195,7 @@ std::string DirectChannel::engine_version() const {
 
 void DirectChannel::append_metrics(std::vector<ProviderMetric>& out) const {
   const MutexLock lock(shared_->mutex);
+  // There is no host process here. `host_up` has the same name as in HostChannel and means that the plugin is open.
   out.push_back({"host_up", shared_->plugin != nullptr ? 1.0 : 0.0});
   out.push_back({"opens_total", static_cast<double>(shared_->starts)});
   out.push_back({"open_failures_total", static_cast<double>(shared_->failures)});

@@ -44,7 +44,8 @@ class DiskIo {
   RingPool::Outcome read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
                                    std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
                                    ssize_t& got);
-  bool is_kernel() const { return files_.is_kernel(); }  // false if the descriptors must not bypass PosixFiles
+  // True if descriptors may be passed directly to the kernel, as read_cached() and read_with_ring() do.
+  bool is_kernel() const { return files_.is_kernel(); }
   // Returns 0 if all of `data` was written. A short write returns -ENOSPC, which is how the next write would fail.
   int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
   // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.

@@ -73,7 +73,7 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
   return DiskTier::open(config_.disk, std::move(events), files, index_);
 }
 
-// The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive until it exits.
+// If the caller has timed out, the thread closes the disk as soon as it has been opened.
 Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                                  Deadline deadline) {
   const auto state = std::make_shared<OpenState>();

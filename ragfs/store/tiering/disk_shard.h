@@ -4,8 +4,15 @@
 // thread closes the disk and holds a reference to the shard, so close() can return at its deadline even if the disk
 // hangs.
 //
-// A drain runs on the writer thread too: it creates the DRAIN file, waits for the grace period, and fences and closes
-// the disk. A shard never returns to service; ShardSet replaces it.
+// A drain takes the disk out of service, so that an operator can unmount it. It starts with drain(), or when a file
+// named DRAIN appears in the directory. The shard stops accepting objects, and the writer thread does the rest:
+// 1. It creates the DRAIN file, which keeps later runs from using the directory.
+// 2. It waits for the grace period given to drain(). Reads are still served, and each hit is marked for promotion, so
+//    that the objects in use stay cached in memory after the drain.
+// 3. It fences and closes the disk.
+// A shard never returns to service; ShardSet replaces it.
+//
+// DiskState (disk_status.h) defines the states serving, recovering, suspended (a system call hangs) and fenced.
 //
 // Thread-safety: tick() is called by one thread and close() once; all other methods may be called from any thread.
 #pragma once
@@ -42,7 +49,7 @@ enum class OffloadCounter : uint8_t {
   write_retries,  // batches requeued because the disk was suspended
   expired,        // not written within the task timeout
   released,       // discarded after a fence
-  late_removals,  // deletes that returned before their tombstone was written
+  late_removals,  // deletes that returned before their tombstone was written; see DiskTier::erase()
 };
 inline constexpr size_t kOffloadCounterCount = static_cast<size_t>(OffloadCounter::late_removals) + 1;
 std::string_view offload_counter_name(OffloadCounter counter);
@@ -101,7 +108,7 @@ class DiskShard {
   // Physically removes the keys that start with one of `prefixes`. Returns the number of live records removed.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
-  // Starts a drain, or shortens its grace period. Does not block.
+  // Starts a drain (see above), or shortens its grace period. Does not block.
   void drain(int64_t grace_ms);
   // Waits until a drain, or an open() that failed, has closed all descriptors. Returns false on timeout.
   bool wait_released(Deadline deadline) { return released_.wait_until(deadline); }
@@ -118,14 +125,15 @@ class DiskShard {
  private:
   DiskShard(Config config, std::shared_ptr<Shared> shared);
   Result<std::unique_ptr<DiskTier>> open_disk(PosixFiles& files);
-  // `self` is this shard.
+  // Runs open_disk() on a detached thread, so that the caller can time out if the disk hangs. `self` is this shard; the
+  // thread holds it because it may outlive the caller.
   Result<std::unique_ptr<DiskTier>> open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                         Deadline deadline);
   void write_loop();
   void finish_drain();
   void fence_as_drained() { disk_->fence().fence(FenceReason::kDrained, DiskOp::stat, 0); }
   void write(const std::vector<DiskRecord>& batch);
-  void back_off();
+  void back_off();  // pauses the writer after a failed write
   void expire_tasks();
   void add(OffloadCounter counter, uint64_t by = 1) { counters_[static_cast<size_t>(counter)].fetch_add(by); }
 
