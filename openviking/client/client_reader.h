@@ -39,7 +39,7 @@ class ClientReader {
   // The try_ methods are served only from this process's memory and never block, so the caller may hold the GIL.
   std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
-  // Passes the entries of tree() to `sink`. If it returns false, `sink` was not called.
+  // Passes the entries of tree() to `sink`. If try_tree() returns false, `sink` was not called.
   bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
 
   ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);

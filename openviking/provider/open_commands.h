@@ -1,7 +1,8 @@
 // open_commands(): opens the cache provider that `cache.params` in ov.conf describes.
 //
-// The parameters other than `library` are keys of storage.agfs.cache (docs/config.md), such as "provider", "embedded"
-// and "redis". The default is the embedded provider with 256 MiB of memory.
+// The parameter `library` is the path from which OpenViking loads this library. The other parameters are keys of
+// storage.agfs.cache (docs/config.md), such as "provider", "embedded" and "redis". The default is the embedded provider
+// with 256 MiB of memory.
 // Thread-safety: any thread may call it.
 #pragma once
 
@@ -12,7 +13,7 @@
 
 namespace ragfs::openviking {
 
-// Errors: config, naming the key; those of the provider.
+// Errors: config, naming the invalid or unused key; errors from opening the provider.
 // `in_child`: the caller is a child of fork(). Providers that live in the parent's memory then fail every command.
 Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child = false);
 

@@ -38,6 +38,7 @@ Result<Bytes> KeyRing::open(std::span<const std::string_view> accounts, std::str
     const Result<SecretKey> key = key_of(account);
     if (!key) return std::unexpected(key.error());
     content = sealer_.open(*key, sealed);
+    // permission_denied means the wrong key. Other errors do not depend on the account.
     if (content || content.error().code != ErrorCode::permission_denied) break;
   }
   return content;

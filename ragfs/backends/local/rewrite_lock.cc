@@ -32,6 +32,7 @@ bool locks_are_unsupported(int result) {
 Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                           Deadline deadline) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWaitMs));
+  // Polls, because a blocking fcntl() lock has no timeout.
   while (true) {
     struct flock range = rewrite_range(mode == Mode::shared ? F_RDLCK : F_WRLCK);
     int result = retry_interrupted([&] { return files.try_lock(fd, &range); });

@@ -3,6 +3,13 @@
 // Single requests are built (*_request) and parsed (parse_*) in separate steps, so that a caller can run many of them
 // concurrently in a RequestGroup. Operations that need several requests (listings, multipart uploads, batch deletes)
 // are methods.
+//
+// Terms:
+// - A marker is the empty object "dir/" that represents a directory.
+// - A flat store, such as AWS S3, has only keys. A hierarchical store (SeaweedFS) has real directories, and its
+//   listings without a delimiter can be incomplete (hierarchy.h).
+//
+// Mutations take a TrackedCall instead of a Context, so that they can report an unknown outcome in its flags.
 // Thread-safety: may be used from any thread. Requests run on the caller's thread.
 #pragma once
 
@@ -41,7 +48,8 @@ struct PutOptions {
   std::string content_type;  // empty means application/octet-stream
   // If the store does not support the precondition, write without it. Otherwise the write fails with not_supported.
   bool may_drop_condition = false;
-  bool confirm = true;  // false: send no HEAD, whatever S3Config::confirm_writes says
+  // If false, no HEAD reads the modification time back after the PUT, even with S3Config::confirm_writes.
+  bool confirm = true;
   bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
 
@@ -81,12 +89,13 @@ class Bucket {
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
   using PageSink = std::function<bool(ListingPage&&)>;
   // Passes each page to `on_page` until it returns false. Keys up to and including `after` may be skipped.
+  // On a hierarchical store, a listing without `by_directory` is assembled from one listing per directory.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                     const std::string& after = "") const;
   // Lists all objects whose keys start with `prefix`.
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
 
-  // At least `count` objects below a prefix, or all if there are fewer. They include the marker, if there is one.
+  // At least `count` objects below a prefix, or all if there are fewer. They include its marker, if there is one.
   using FirstObjects = Result<std::vector<ListedObject>>;
   std::vector<FirstObjects> first_objects(const Context& ctx, const std::vector<std::string>& prefixes,
                                           size_t count) const;
@@ -94,6 +103,7 @@ class Bucket {
   S3Request first_objects_request(std::string prefix, size_t count) const;
   FirstObjects parse_first_objects(const Context& ctx, const std::string& prefix, size_t count,
                                    Result<S3Response> response) const;
+  // False also while the kind of store is unknown. is_hierarchical() in hierarchy.h determines it.
   bool is_known_hierarchical() const { return endpoint_->features.key_namespace == Namespace::hierarchical; }
 
   struct Put {
@@ -160,12 +170,15 @@ class Bucket {
                                  SentWrite& sent) const;
   Result<std::vector<std::string>> send_parts(RequestGroup& group, const Upload& upload,
                                               const std::string& upload_id) const;
+  // Sends a put that exceeds S3Config::part_bytes as a multipart upload.
   SentWrite send_large(TrackedCall& call, const Put& put) const;
   // Returns the outcome of each write. Sends a HEAD where the modification time or the write IDs are needed.
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
   PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;
+  // Downloads the source and uploads it, for stores that cannot copy.
   Result<ObjectMeta> copy_through_client(TrackedCall& call, const Copy& copy) const;
+  // Copies an object above S3Config::max_single_copy_bytes. Each attempt is one copy_in_parts(), a multipart copy.
   Result<ObjectMeta> copy_large(TrackedCall& call, Copy item) const;
   Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
 

@@ -1,4 +1,7 @@
 // Bucket methods that list keys.
+//
+// A hierarchical store (hierarchy.h) may end a listing without a delimiter early and still report it as complete. Such
+// a store is therefore listed one directory at a time. The kind of store may be unknown until a first page arrives.
 #include <algorithm>
 
 #include "ragfs/backends/s3/bucket.h"
@@ -7,7 +10,8 @@
 namespace ragfs::s3 {
 namespace {
 
-// `request` is that of a first page.
+// Turns `request`, a new result of list_request(), into the request for the page after `page`. A store that supports
+// only version 1 of ListObjects continues after a key. That parameter, "marker", is unrelated to directory markers.
 void continue_after(const ListingPage& page, S3Request& request) {
   if (page.next_is_marker) std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
   request.query.emplace_back(page.next_is_marker ? "marker" : "continuation-token", page.next);
@@ -42,6 +46,8 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   for (std::string token;;) {
     Result<ListingPage> page = parse_list(send(ctx, std::move(request)));
     if (!page) return std::unexpected(std::move(page.error()));
+    // The first page of any listing is used to detect the kind of store, so `by_directory` is tested last. No page has
+    // been passed to `on_page` yet, so the listing can still start again.
     if (token.empty() && is_hierarchical(*this, ctx, prefix, *page) && !by_directory) {
       return list_each_directory(*this, ctx, prefix, on_page);
     }
@@ -78,16 +84,19 @@ Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::
   if (!first) return std::unexpected(std::move(first.error()));
   if (first->objects.size() >= count) return std::move(first->objects);
   const bool hierarchical = is_hierarchical(*this, ctx, prefix, *first);
+  // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
+  // unless the page is a hierarchical store's listing without a delimiter.
   const bool is_complete = first->next.empty() && first->prefixes.empty() && (first->by_directory || !hierarchical);
   if (is_complete) return std::move(first->objects);
-  // Any store may return a short page that is not the last one.
+  // Lists again from the start. Any store may return a short page that is not the last one. A hierarchical store is
+  // listed with a delimiter, and its subdirectories are searched recursively until there are enough objects.
   std::vector<ListedObject> objects;
   Result<void> status;
   const Result<void> listed = list(ctx, prefix, hierarchical, [&](ListingPage&& page) {
     std::ranges::move(page.objects, std::back_inserter(objects));
     for (const std::string& child : page.prefixes) {
       if (objects.size() >= count) break;
-      if (child == prefix) continue;
+      if (child == prefix) continue;  // avoids endless recursion if the store lists a directory as its own child
       FirstObjects below = std::move(first_objects(ctx, {child}, count - objects.size()).front());
       if (!below) {
         status = std::unexpected(std::move(below.error()));

@@ -23,9 +23,9 @@ class KeyTree {
   // `root` is a directory's key: "a/b/", or "" for a whole bucket.
   KeyTree(const KeyCodec& codec, std::string root) : codec_(codec), root_(std::move(root)) {}
 
-  // Objects must arrive in key order. Returns false once kMaxKeysKept is reached.
+  // Objects must arrive in key order. Adds all of them, and returns false once kMaxKeysKept is reached.
   bool add(const std::vector<ListedObject>& objects);
-  // Marks the end of the listing.
+  // Marks all directories as complete. Call it only after the last page of the listing has been added.
   void finish() { complete_ = true; }
 
   // Returns the entries of the directory with this key, or nullptr if it is unknown or only partly listed.

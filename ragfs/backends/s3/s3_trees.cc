@@ -1,5 +1,8 @@
 // S3FileSystem: tree, glob and grep. They list all keys of the subtree without a delimiter (a flat listing) and rebuild
 // its directories in a KeyTree. That costs one request per 1,000 keys instead of one per directory.
+//
+// A flat listing may stop early: KeyTree::add() stores the whole page, but returns false once the tree holds
+// kMaxKeysKept keys. Until finish() is called, a KeyTree returns only the directories whose keys have all arrived.
 #include <algorithm>
 
 #include "ragfs/backends/s3/key_tree.h"
@@ -27,6 +30,8 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
       if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
       if (listed && complete) tree->finish();
     }
+    // The tree lacks a directory if the flat listing was denied, stopped before the directory's end, or had no key in
+    // it. read_dir() then lists the directory or reports the error.
     const std::vector<FileInfo>* entries = tree->find(*key);
     return entries != nullptr ? *entries : read_dir(ctx, dir);
   };
@@ -42,7 +47,7 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   bool complete = true;
   const Result<void> listed = bucket_.list(ctx, *key, false, [&](ListingPage&& page) {
     const bool more = tree.add(page.objects) && --requests_left > 0;
-    complete = more || page.next.empty();
+    complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
     return more;
   });
   if (!listed && !is_denied(listed)) return std::unexpected(listed.error());

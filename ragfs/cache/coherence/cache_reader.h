@@ -3,6 +3,15 @@
 // Guarantee: a lookup that starts after a mutation returned never yields older data. An entry whose delete failed, or
 // that a slow fill stored after the delete, is rejected by its sequence number. Correctness therefore never depends on
 // a provider call succeeding. This class does not call backends.
+//
+// A lookup checks an entry against the mutation records in up to three steps (see mutation_table.h). Each step is more
+// precise and more expensive than the previous one, and runs only if that one could not accept the entry:
+// 1. An entry in memory keeps `validated_at`, the sequence number at its last validation, in Bytes::user_data(). It
+//    needs no records if every mutation that may cover it has finished and has a number no higher than that.
+// 2. The MutationTable's lock-free hash buckets give an upper bound of the records. Unrelated paths share buckets, so
+//    this step may reject a valid entry.
+// 3. The exact records are read under their locks.
+//
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -47,7 +56,7 @@ class CacheReader {
 
   // Looks in the near cache, then in the provider. A provider error counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
-  // One result per key. Takes one round trip, or two if records of unrelated paths share a hash bucket with a key.
+  // One result per key. Takes one round trip to the provider, and a second one for the keys that need step 3.
   std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
                                         NearCopy near_copy = NearCopy::no);
 
@@ -73,19 +82,27 @@ class CacheReader {
     bool prefetch = false;
   };
 
-  // `get()` fetches the entry into `object` and `header`, and returns false if there is none.
+  // In these three templates, `get()` fetches the entry into `object` and `header`, and returns false if there is none.
+  // It may be called several times. `Header` is PeekedHeader for non-blocking lookups, and otherwise EnvelopeInfo.
+  //
+  // Looks up one key: runs step 1 if the entry is `in_memory`, and then find_by_records() if necessary.
   template <typename Header, typename Get>
   Validity find_valid(const CachePath& at, ObjectKind kind, uint64_t key_hash, bool in_memory, const Bytes& object,
                       const Header& header, const Get& get);
+  // Runs steps 2 and 3, and sets `validated_at` of a valid entry.
   template <typename Header, typename Get>
   Validity find_by_records(const CachePath& at, ObjectKind kind, const Bytes& object, const Header& header,
                            const Get& get);
+  // Calls `get()` once and validates the entry against `records`, which the caller has read before.
   template <typename Header, typename Get>
   Validity get_and_validate(const CachePath& at, const Observation& records, const Header& header, const Get& get);
   // Reads the records that cover the entry: under their locks if `exactly`, else from the lock-free hash buckets.
   Observation observe(const CachePath& at, ObjectKind kind, bool exactly) const;
+  // Repeats step 1 without the subtree mutations of other /ACCOUNT/KIND/NAME directories, which cannot cover the entry.
+  // If the entry passes, advances `validated_at` and returns true.
   bool skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash, std::atomic<uint64_t>& validated_at) const;
 
+  // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
   bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header);
   LookupResult lookup_in_tier(const Query& query);
   // One round trip for the keys with these indexes. Returns the indexes that need the exact records.
@@ -93,6 +110,7 @@ class CacheReader {
                                    bool prefetch, Deadline deadline, std::span<LookupResult> results);
   // Moves the result of a get into `entry`. False if there is no intact entry of the queried path.
   bool decode(const Query& query, GetResult fetched, CacheHit& entry);
+  // Counts a rejected entry, and decides whether an entry of another epoch is returned for revalidation.
   LookupResult make_result(const Query& query, Validity validity, CacheHit&& entry);
 
   bool is_in_memory(Tier tier) const { return tier == Tier::near || tiers_.provider().capabilities().zero_copy; }

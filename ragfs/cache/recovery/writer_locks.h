@@ -14,10 +14,12 @@ namespace ragfs {
 
 class WriterLocks {
  public:
-  // Locks are set on `lock_dir`, which may be empty, and on `state_dir`, which must outlive this object.
+  // Each lock is also set on two directories where other processes look for it: `lock_dir`, which is common to the
+  // whole machine ("" for none), and `state_dir`. `state_dir` must outlive this object.
   WriterLocks(std::string lock_dir, const StateDir& state_dir);
 
-  // Locks a backend that will be cached. Falls back to a shared lock if other processes write the backend.
+  // Locks a backend that will be cached. If `preferred` is exclusive but other processes write the backend, takes a
+  // shared lock instead. The caller must check the kind that was granted.
   // Errors: read_only if another process holds the exclusive lock (the message names it); other errors of
   // IdentityLocks::acquire().
   Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);

@@ -30,17 +30,19 @@ struct LockHandoff {
   std::string lease_ref;  // "" in handoffs of old OpenViking versions
   std::string owner_id;
   std::vector<std::string> lock_paths;
-  std::vector<LockRequest> covered;  // without lock_path; empty in handoffs of old OpenViking versions
+  // The paths that the lease claims to lock, without `lock_path`. Empty in handoffs of old OpenViking versions.
+  std::vector<LockRequest> covered;
 };
 
-// lock_conflict `lock acquire timed out after Nms`.
+// Returns a lock_conflict error with the message `lock acquire timed out after Nms`.
 Error lock_timeout_error(int64_t timeout_ms);
 // Whether `path` is strictly below `dir`.
 bool is_descendant(std::string_view path, std::string_view dir);
 // Keeps one request per path, preferring a tree lock, and sorts by path length and then by path. Every caller thus
 // gets the same order, with ancestors before their descendants.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
-// Returns the element of `held` that covers `request`, or nullptr.
+// Returns the element of `held` that covers `request`, or nullptr. A tree lock covers every request at or below its
+// path. An exact lock covers only an exact request for the same path.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
 // Errors: invalid_argument if `handoff.covered` claims more than the locks `held` cover.
 Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held);

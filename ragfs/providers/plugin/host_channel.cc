@@ -17,7 +17,9 @@ constexpr int64_t kPingMs = 1'000;
 constexpr int64_t kExitMs = 5'000;            // for a host to disconnect from its engine before a restart
 constexpr int64_t kReplyPollIntervalMs = 50;  // between checks for close() while waiting for a reply
 
-// Returns how many of `items` fit into one request, limited by key count and by arena space.
+// Returns how many of `items` fit into one request, limited by key count and by arena space. The arena is the
+// shared memory that carries values to and from the host. A request may use a quarter of it, which leaves room for
+// concurrent requests. An atomic put cannot be split, so it may use half.
 size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig& config, uint32_t max_keys) {
   const uint64_t max_bytes = config.arena_bytes / (op == Op::put_if_absent_tx ? 2 : 4);
   uint64_t bytes = 0;
@@ -60,6 +62,7 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
       return (*got)->message;
     }
     if (got.error().code != ErrorCode::would_block) return std::unexpected(got.error());
+    // The batcher did not send the item, so it is sent below in a request of its own.
   }
   struct Part {
     std::shared_ptr<HostSession::Request> request;
@@ -270,7 +273,9 @@ bool HostChannel::run_host() {
 Result<void> HostChannel::check_abilities(const HostSession& session) {
   const Abilities now = session.abilities();
   const MutexLock lock(mutex_);
-  if (starts_done_ == 0) return {};  // no abilities have been reported yet
+  // The cache reads abilities() once, after wait_for_start(), and relies on the result. If the first start failed, that
+  // result was `config_.assumed`. The first start itself is not checked.
+  if (starts_done_ == 0) return {};
   const Abilities promised = abilities_.value_or(config_.assumed);
   const bool downgraded = (promised.native_ttl && !now.native_ttl) || promised.atomic_put > now.atomic_put ||
                           (!promised.may_resurrect && now.may_resurrect) ||

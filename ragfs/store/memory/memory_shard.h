@@ -27,14 +27,15 @@ class alignas(64) MemoryShard {
   struct Linked {
     bool done = false;  // false if the index is out of memory
     Entry* replaced = nullptr;
-    int64_t index_bytes = 0;  // growth of the index and of S3Fifo's ghost table since the last report
+    int64_t index_bytes = 0;  // growth of the index and of S3Fifo's ghost table since a new key was last linked
   };
 
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
     if (Entry* entry = table_.find_unlocked(key, hash)) return entry;
     return find_locked(key, hash);
   }
-  // A lock-free lookup that ignores the key. nullptr does not prove absence.
+  // A lock-free lookup that does not compare keys, so the entry may belong to another key with the same hash. nullptr
+  // does not prove absence.
   Entry* find_by_hash(uint64_t hash) const noexcept {
     return table_.find_unlocked(hash, [](const Entry&) { return true; });
   }
