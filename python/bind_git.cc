@@ -179,6 +179,7 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
   return out;
 }
 
+// For a restore that advanced the branch but could not write or delete some of the files.
 [[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
   py::dict payload = applied_dict(result);
   payload["failed_writes"] = pair_list(result.failed_writes);
@@ -191,6 +192,8 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
   throw py::error_already_set();
 }
 
+// The key "result" determines the other keys: "applied" has those of applied_dict(), "noop" has "head" and "source",
+// and "dry_run" has these two and "diff".
 py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
   require_git(self);
   const KeywordArgs args(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run",
@@ -256,6 +259,7 @@ py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
   return pair_list(with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.diff(base, head, directories); }));
 }
 
+// Compares two strings and uses no repository, so it also works if git is disabled in the configuration.
 py::object git_diff_text(BoundClient&, const py::kwargs& kwargs) {
   const KeywordArgs args(kwargs, {"before", "after", "fromfile", "tofile", "timeout_ms", "max_output_bytes"});
   openviking::DiffRequest request{args.view("before"), args.view("after"), args.view("fromfile"), args.view("tofile")};

@@ -43,6 +43,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   if (!config.is_none()) {
     if (!PyDict_Check(config.ptr())) throw_type_error("argument 'config': object cannot be cast as 'dict'");
     const auto dict = py::reinterpret_borrow<py::dict>(config);
+    // Only a type check: raises TypeError unless the value is a str. parse_options() reads it.
     if (dict.contains("service_name")) (void)text_of(dict["service_name"], "service_name");
     sections = config_of(config);
   }
@@ -68,8 +69,8 @@ PYBIND11_MODULE(ragfs_python, module) {
   rp::ClientClass type(module, "RAGFSBindingClient");
   type.def(py::init(&rp::make_client), py::arg("config_path") = py::none(), py::arg("config") = py::none(),
            py::arg("git_config_path") = py::none());
-  // Use upstream's type name, which appears in Python's error messages. A __getattr__ that produced those messages
-  // would slow down every call.
+  // Use upstream's type name, so that Python's messages, such as that of an AttributeError, match upstream's. The
+  // alternative, a __getattr__ that formats the message, would slow down every method call.
   reinterpret_cast<PyTypeObject*>(type.ptr())->tp_name = "builtins.RAGFSBindingClient";
   type.attr("__module__") = "builtins";
   rp::bind_files(type);
@@ -80,6 +81,7 @@ PYBIND11_MODULE(ragfs_python, module) {
              [] { rp::value_or_throw(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
+  // The threads of the asynchronous lock calls must stop before the interpreter is finalized.
   py::module_::import("atexit").attr("register")(
       py::cpp_function([] { rp::without_gil([] { rp::stop_async_locks(); }); }));
 }

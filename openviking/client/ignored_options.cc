@@ -56,6 +56,7 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
                   "directory_marker_mode"},
       .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"},
       .integers = {"stall_timeout_ms"}};
+  // An incomplete pair of credentials is ignored (mount_parameters.cc), so its keys then get a warning.
   if (is_set("access_key_id") && is_set("secret_access_key")) {
     s3.strings.insert(s3.strings.end(), {"access_key_id", "secret_access_key", "session_token"});
   }
@@ -99,6 +100,7 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   }
   const Json s3 = git.value("s3", none);
   OptionNames s3_used = {"bucket", "region", "endpoint", "prefix", "use_path_style", "cas_mode"};
+  // An incomplete pair of credentials is ignored (git_options.cc).
   if (!is_unset(s3.value("access_key", Json())) && !is_unset(s3.value("secret_key", Json()))) {
     s3_used.insert(s3_used.end(), {"access_key", "secret_key"});
   }
@@ -108,12 +110,15 @@ std::vector<std::string> ignored_client_options(const Json& config) {
 
 Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const Json& parameters) {
   const BackendOptions options = backend_options(type, parameters);
+  // These are keys of a mount in the YAML file. Ignoring one could weaken security or consistency, so it is an error,
+  // unless this type of backend reads it (s3fs reads ca_file and profile).
   for (const char* key : {"tls", "ca_file", "encrypted", "read_only", "cache", "revalidate_ms", "profile"}) {
     const Json value = parameters.value(key, Json());
     if (is_unset(value) || (value.is_string() && std::ranges::count(options.strings, key) > 0)) continue;
     return fail(ErrorCode::config, fmt::format("'{}' is not supported by mount(); remove it", key));
   }
   OptionNames used = options.integers;
+  // client_mounts.cc reads these for all types of backend.
   used.insert(used.end(), {"durability", "server_encryption_enabled", "primary_encryption_enabled"});
   std::vector<std::string> warnings;
   const auto warn_if_wrong_type = [&](const OptionNames& names, Json::value_t kind, std::string_view kind_name) {
@@ -126,6 +131,7 @@ Result<std::vector<std::string>> ignored_mount_options(const std::string& type, 
   };
   warn_if_wrong_type(options.strings, Json::value_t::string, "string");
   warn_if_wrong_type(options.booleans, Json::value_t::boolean, "boolean");
+  // Values that OpenViking passes by default, and that therefore get no warning. "version" is passed to serverinfofs.
   const Json defaults = {{"version", "1.0.0"}, {"recover_stale_sec", 0}, {"busy_timeout_ms", 5000}};
   warn_unless_used(parameters, type + " option ", used, defaults, warnings);
   return warnings;

@@ -32,6 +32,7 @@ ClientResult<void> check_git_ref(const std::string& ref) {
   const auto invalid = [](const std::string& reason) {
     return fail_with("AGFSInvalidOperationError", "ref store error: invalid ref name: ref name " + reason);
   };
+  // The message is upstream's. A full name starts with "refs/", so only its end needs the check.
   if (ref.ends_with('/')) return invalid("cannot start or end with '/'");
   if (ref.contains("..")) return invalid("cannot contain '..'");
   // With "//" or ".", two names would be the same file in a directory but different keys in S3.

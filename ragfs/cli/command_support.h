@@ -63,7 +63,8 @@ inline uint64_t limit_plus_one(std::optional<uint64_t> limit) {
   return limit && *limit < UINT64_MAX ? *limit + 1 : UINT64_MAX;
 }
 
-// Drops the entries past `limit`, with a warning that names `flag`. Returns whether there were any.
+// Drops the entries past `limit`, and returns whether there were any. If so, prints a warning that names `flag`, unless
+// the output is JSON.
 template <typename Entry>
 bool truncate_to_limit(Session& session, std::string_view command, std::string_view flag, std::optional<uint64_t> limit,
                        std::vector<Entry>& entries) {

@@ -50,7 +50,7 @@ class Instance {
   // --- Mounts ---
 
   std::vector<MountStatus> mounts() const;
-  std::vector<MountOperations> operations() const;
+  std::vector<MountOperations> operations() const;  // call statistics per mount
   std::vector<MountedBackend> backends() const;
   // Warnings of the backends, each prefixed with its mount path.
   std::vector<std::string> backend_warnings() const;
@@ -65,7 +65,7 @@ class Instance {
   // Calls in progress finish on the old mount. Errors: mount_point_not_found.
   Result<void> unmount(PathView path);
 
-  // --- The steps of open() and mount(), for an interface with its own validation and error messages ---
+  // --- The steps of open() and mount(), for the Python module, which has its own validation and error messages ---
 
   // Creates an instance without mounts and without a cache. `keys` may be nullptr. `redis` names the server for locks
   // and queues; it may be nullptr unless the lock provider is `cache`. Errors: config, for the Redis settings.
@@ -73,8 +73,8 @@ class Instance {
                                                   const CacheConfig* redis);
   // Errors: see ragfs::open_backend().
   Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount) const;
-  // Must precede attach(). Opens the cache layer for the first mount that is not a control backend, and enables caching
-  // if that mount asks for it. Later calls do nothing. Errors: see CacheLayer::open().
+  // Must precede attach(). Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
+  // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheLayer::open().
   Result<void> start_cache(const OpenedMount& first, std::shared_ptr<Log> log, std::vector<std::string>& warnings);
   // See MountManager::attach().
   Result<void> attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report);

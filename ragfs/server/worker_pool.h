@@ -2,9 +2,12 @@
 //
 // It keeps those calls off the event loops. A job must never wait for a client.
 //
-// Jobs are queued per caller and kind, and the queue with the fewest running jobs goes first. Jobs are not preempted,
-// so capacity is reserved as well: a token uses at most 3/4 of the threads and of the queue. Scans use at most half of
-// the threads, and the scans of one token a quarter.
+// Each JobClass has its own queue, and the queue with the fewest running jobs goes first. Jobs are not preempted, so
+// these limits reserve capacity as well:
+// - The jobs of one bearer token use at most 3/4 of the threads and 3/4 of the queue limit.
+// - The scans of one bearer token use at most 1/4 of the threads and 1/4 of the queue limit.
+// - All scans together use at most half of the threads.
+// Caller 0 has no token. Only the last limit and the queue limit for scans apply to it.
 // Thread-safety: all methods may be called from any thread, but stop() from only one.
 #pragma once
 

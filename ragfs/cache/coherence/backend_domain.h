@@ -1,5 +1,9 @@
 // BackendDomain: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
 //
+// The directory of one mount can contain that of another. If both mounts are in one configuration, they share the outer
+// identity, and the inner mount is "nested" (nested_roots.h). If they belong to independent clients of this process,
+// each has its own identity, and the two identities "overlap" (overlapping_roots.h).
+//
 // Thread-safety: a BackendDomain may be used from any thread. A CachePath belongs to one call.
 #pragma once
 
@@ -23,8 +27,11 @@ struct IdentityUse {
   bool verify_earlier_runs = false;  // `warm: verify`: revalidate entries of earlier runs, even after a warm start
   bool shared = false;               // other processes write it too, so every hit is revalidated
   bool process_local = false;        // unreachable for other processes: no writer lock, no last-writer record
-  std::vector<uint64_t> enclosing;   // hashes of the identities that contain this one
-  std::map<uint64_t, std::string> directories;  // local directories of this identity and the enclosing ones, by hash
+  // Identity hashes of the parent directories or shorter S3 prefixes, whether or not they are mounted. They are used to
+  // detect overlaps, and to make the writer lock conflict with the locks on those trees.
+  std::vector<uint64_t> enclosing;
+  // The local directories on which the writer lock is taken (recovery/identity_lock.h), by identity hash.
+  std::map<uint64_t, std::string> directories;
 };
 
 struct BackendDomain {
@@ -43,12 +50,18 @@ struct BackendDomain {
   // be of another epoch, so it is revalidated before each use.
   const uint64_t salt;
   const uint64_t write_salt;
-  std::atomic<uint32_t> overlaps{0};  // mounted identities that share files with this one; no hits unless 0
+  // The number of mounted identities that overlap this one. Reads bypass the cache while it is above 0.
+  std::atomic<uint32_t> overlaps{0};
   const IdentityUse use;
-  std::atomic<uint64_t> admitted{0};  // mutations need no new admission while this equals MutationGate's counter
-  std::atomic<bool> cached{false};    // a mount started with the cache enabled
-  // False if files may have changed through an overlapping identity (overlapping_roots.h).
-  std::atomic<bool> saw_all_mutations{true};
+  // The MutationGate generation in which EpochSource::admit() last succeeded for this identity. Mutations skip admit()
+  // while that generation is current. MutationGate::close() starts a new one.
+  std::atomic<uint64_t> admitted{0};
+  // A clean shutdown saves `salt` only if both flags are true and `use.shared` is not set (BackendRegistry::save()).
+  // The next run needs that salt to accept this run's entries as valid.
+  std::atomic<bool> cached{false};            // some mount of this identity started with the cache enabled
+  std::atomic<bool> saw_all_mutations{true};  // false once files may have changed through an overlapping identity
+  // Serializes conflicting mutations, so that their puts reach the provider in the order of their backend writes
+  // (mutation.h). These locks are internal to the cache and independent of the users' path locks.
   PathLockTable mutation_locks;
   NestedRoots nested;  // mounts whose root is a subdirectory of this identity
   HotKeys hot;         // the most frequently read entries, for warming the cache

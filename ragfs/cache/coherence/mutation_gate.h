@@ -37,6 +37,7 @@ class MutationGate {
 
   // Errors: those of EpochSource::admit(), unavailable (repeated concurrent closes).
   Result<Pass> enter(BackendDomain& backend);
+  // Starts a new generation, which revokes all admissions. Does not wait for running mutations.
   void close() { generation_.fetch_add(1, std::memory_order_seq_cst); }
   // Waits until no mutation is running, including those admitted after close(). Returns false at the deadline.
   bool wait_until_empty(Deadline deadline);

@@ -103,6 +103,7 @@ Result<const ov::ProviderApi*> load_api(const std::string& file) {
   const auto entry = reinterpret_cast<const ov::ProviderApi* (*)()>(::dlsym(library, "openviking_cache_provider_v1"));
   const ov::ProviderApi* const api = entry == nullptr ? nullptr : entry();
   if (api == nullptr) return unusable("does not export openviking_cache_provider_v1");
+  // The table must reach up to `reserved`; the slots from there on are never read.
   if (api->abi_version != ov::kAbiVersion || api->struct_size < offsetof(ov::ProviderApi, reserved)) {
     return unusable(
         fmt::format("implements version {} of the interface with a table of {} bytes; rebuild it for "
@@ -123,6 +124,7 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
   Workers(std::string name, const ov::ProviderApi& table) : file(std::move(name)), api(table) {}
 
   // Runs `call(result, error)`, which returns a status, on a worker thread. `call` must own its arguments.
+  // It may hold a raw pointer to this object, because each worker thread holds a shared_ptr to it.
   template <typename T>
   Result<T> run(Deadline deadline, std::function<int32_t(Result<T>&, ov::Buffer*)> call) {
     const auto result = std::make_shared<Result<T>>();
@@ -290,7 +292,7 @@ Result<void> ProviderLibrary::set(std::string key, std::string value, Deadline d
   Workers* const self = workers_.get();
   return self->run<void>(
       deadline, [self, key = std::move(key), value = std::move(value)](Result<void>&, ov::Buffer* error) {
-        uint8_t not_met = 0;
+        uint8_t not_met = 0;  // reports that the condition of a conditional set failed; this set has none
         return self->api.set(self->handle, slice_of(key), slice_of(value), {.expiration_ms = -1}, &not_met, error);
       });
 }

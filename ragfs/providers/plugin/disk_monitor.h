@@ -54,6 +54,7 @@ class DiskMonitor {
   void stop();
   bool wait_until_closed(Deadline deadline) { return closed_.wait_until(deadline); }
   bool closed() const { return closed_.is_set(); }
+  // Removes the `changed` callback. Call it before destroying the callback's target, which the thread may outlive.
   void unwatch() { changed_callback_.set({}); }
 
  private:

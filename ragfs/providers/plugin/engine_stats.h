@@ -20,7 +20,7 @@ enum class Event : uint8_t {
   host_kills,          // hosts killed because a request was pending for too long
   late_replies,        // replies that arrived after the caller's deadline
   arena_waits,         // calls that timed out waiting for shared memory
-  torn_values,         // values whose tag was still invalid after a retry
+  torn_values,         // values whose integrity tag (value_tag.h) was still invalid after a retry
   buffer_retries,      // gets repeated with a larger buffer
   torn_value_retries,  // gets repeated because of an invalid tag
 };

@@ -64,7 +64,8 @@ class HostSession {
   // `space_deadline`, or if kMaxPending requests are pending.
   Result<std::shared_ptr<Request>> send(Op op, std::span<const ChannelItem> items, Deadline space_deadline,
                                         Deadline deadline);
-  // Two-step form of send(), for a request that other threads already wait for. An error also completes the request.
+  // Two-step form of send(). GetBatcher creates a batch's request first, so that all callers in the batch can wait for
+  // it before one of them sends it. An error also completes the request, which wakes those callers.
   std::shared_ptr<Request> prepare() const { return std::make_shared<Request>(arena_); }
   Result<void> send(const std::shared_ptr<Request>& request, Op op, std::span<const ChannelItem> items,
                     Deadline space_deadline, Deadline deadline);
@@ -73,6 +74,7 @@ class HostSession {
   Result<void> receive(Request& request, std::span<ChannelItem> items, Deadline deadline, size_t first = 0);
   // Waits for the reply without copying results. Returns false at the deadline.
   bool wait(Request& request, Deadline deadline);
+  // Combines this session's concurrent single-key gets into one request.
   GetBatcher& get_batcher() { return *get_batcher_; }
 
   const Abilities& abilities() const { return abilities_; }

@@ -34,6 +34,7 @@ Result<std::shared_ptr<DiskMonitor>> OffloadDisk::open_monitor(bool attach, Dead
   const Result<void> opened = monitor->wait_until_open(deadline);
   if (opened) return monitor;
   monitor->stop();
+  // `wake` refers to this object, which a hung monitor thread may outlive.
   monitor->unwatch();
   (void)monitor->wait_until_closed(deadline);  // so that the operator can unmount the disk
   return std::unexpected(opened.error());
@@ -123,9 +124,12 @@ void OffloadDisk::update_state() {
                           Deadline::in_ms(0));
     }
   }
+  // drain() leaves a file named DRAIN in the directory, so that the disk stays out of service after a restart.
   if (state_ == State::serving && monitor_->found_drain_file()) {
     take_out_of_service(State::draining, "it contains the file DRAIN", Deadline::in_ms(0));
   }
+  // Keep monitoring during a drain's grace period, while the host still uses the disk. Then stop the monitor, because
+  // its open descriptors would keep the operator from unmounting the file system.
   if (monitor_ != nullptr && state_ != State::serving && (unmount_at_.expired() || !mounted_)) monitor_->stop();
   if (state_ == State::draining && released()) state_ = State::drained;
 }
@@ -151,11 +155,13 @@ void OffloadDisk::unmount() {
     if (closing_) return;
     reason = reason_;
     if (reply) {
+      // mounted_ is already false if the host restarted during the call. The queued objects are then gone.
       if (mounted_) queued_until_ = Deadline::in_ms(kOffloadTaskLifetimeMs);
       mounted_ = false;
       full_probes_ = 0;
     } else {
       unmount_failures_.fetch_add(1, std::memory_order_relaxed);
+      // Retry for config_.timeout_ms after the first failure. Then restart the host, which also releases the disk.
       first_failure = restart_at_.is_never();
       give_up = mounted_ && restart_at_.expired();
       if (first_failure || give_up) restart_at_ = Deadline::in_ms(config_.timeout_ms);

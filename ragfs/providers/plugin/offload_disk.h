@@ -93,10 +93,12 @@ class OffloadDisk {
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // never while serving
   Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // never until an unmount has failed
+  // The earliest time of the thread's next call to the host; limits the rate of retries and space probes.
   Deadline next_call_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
-  Deadline queued_until_ RAGFS_GUARDED_BY(mutex_) =
-      Deadline::in_ms(0);                         // the master may hold queued objects until then
-  int full_probes_ RAGFS_GUARDED_BY(mutex_) = 0;  // consecutive
+  // After an unmount, the master may hold objects queued for the disk until then. The thread probes for free space
+  // during that time.
+  Deadline queued_until_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
+  int full_probes_ RAGFS_GUARDED_BY(mutex_) = 0;  // consecutive space probes that found the store full
   std::thread thread_ RAGFS_GUARDED_BY(mutex_);
 };
 

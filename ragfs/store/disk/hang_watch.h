@@ -45,7 +45,7 @@ class HangWatch {
     }
     return nullptr;
   }
-  std::array<std::atomic<int64_t>, 64> slots_{};
+  std::array<std::atomic<int64_t>, 64> slots_{};  // monotonic start time of a call in ns; 0 = free
 };
 
 }  // namespace ragfs
