@@ -39,10 +39,12 @@ class References {
     return i > name && skip("}}") ? i : 0;
   }
 
+  // Whether any reference overlaps the range [begin, end).
   bool overlap(size_t begin, size_t end) const {
     const auto next = std::ranges::upper_bound(ranges_, begin, {}, &Range::end);
     return next != ranges_.end() && next->begin < end;
   }
+  // Whether a single reference contains the whole range [begin, end).
   bool contain(size_t begin, size_t end) const {
     const auto next = std::ranges::upper_bound(ranges_, begin, {}, &Range::end);
     return next != ranges_.end() && next->begin <= begin && end <= next->end;

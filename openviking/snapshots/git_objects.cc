@@ -165,7 +165,7 @@ ClientResult<std::string> encode_tree(const GitTree& tree) {
   // The format is "MODE NAME\0OID" for each entry, sorted by name, with '/' appended to a directory's.
   std::map<std::string, std::string> sorted;
   for (const auto& [name, entry] : tree) {
-    if (name.contains('\n')) {  // upstream could not commit to such a tree
+    if (name.contains('\n')) {  // Git allows this, but upstream cannot serialize such a tree
       return fail_with("RuntimeError",
                        fmt::format("tree serialization: Newlines are invalid in file paths: {:?}", name));
     }

@@ -108,7 +108,7 @@ int serve(const std::string& file) {
                          reported.may_resurrect,
                          reported.outlives_process,
                          reported.max_batch_keys,
-                         0,
+                         0,  // reserved
                          reported.max_value_bytes};
   send_hello_reply(request, RAGFS_ENGINE_OK, hello, std::string(table.name) + "\n" + table.engine);
 
@@ -120,7 +120,7 @@ int serve(const std::string& file) {
     stopped.set();
     ::kill(self, SIGUSR1);
   }).detach();
-  std::thread([self] {  // detects a disconnect even if every worker hangs in the engine
+  std::thread([self] {  // detects a disconnect if every worker hangs in the engine and no frame is queued
     char byte = 0;
     while (::recv(kSocket, &byte, 1, MSG_PEEK | MSG_DONTWAIT) != 0) ::poll(nullptr, 0, 200);
     ::kill(self, SIGUSR1);

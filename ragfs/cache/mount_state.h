@@ -73,13 +73,15 @@ class MountState {
   // Converts a path of the identity; empty if it lies outside this mount. The result points into the argument.
   std::optional<PathView> to_mount_path(const std::string& identity_path) const;
 
+  // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
   void track_read(PathView path, ObjectKind kind) {  // samples the read for the hot keys
     const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
     if (reads != 0) [[unlikely]]
       add_hot_key(path, kind, reads);
   }
-  // nullptr unless write admission depends on earlier reads.
+  // The files that reads have filled. With `write_admission: read_before`, only writes to these files are cached.
+  // nullptr with any other setting.
   FilledKeys* filled_keys() const { return filled_keys_.get(); }
 
   CacheCounters& counters() { return counters_; }

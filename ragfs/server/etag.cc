@@ -39,6 +39,7 @@ bool parse_tag_list(std::string_view text, std::vector<std::string>& tags) {
 Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path) {
   auto version = fs.version(ctx, path);
   if (!version || version->empty()) {
+    // Without a version, use the size and modification time. Cached ones could predate an external edit.
     Context uncached = ctx;
     uncached.bypass_cache = true;
     const auto info = fs.stat(uncached, path);
@@ -66,10 +67,13 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   if (info->is_dir()) return TaggedFile{*std::move(info), "", std::nullopt};
   auto etag = version_etag(fs, ctx, path);
   if (!etag) return std::unexpected(std::move(etag.error()));
-  // The size must not be older than the tag, or a client could store a part of the file under the tag of the whole.
+  // Read the size again, after the tag. If the file grew after the first stat(), the old size would truncate the
+  // response, and the client would cache that truncated content under the current tag.
   info = fs.stat(ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
-  // Two writes within one timestamp tick can have the same version, so sleep until the tick of this write has ended.
+  // File times advance in ticks, so a second write in the same tick can leave the version unchanged. If the file was
+  // just modified, sleep until that tick has ended. Any write after this function returns then changes the tag, so the
+  // caller can detect it by comparing tags.
   const int64_t age_ns = Clock::system().wall_ns() - std::max<int64_t>(info->mtime_ns, 0);
   if (age_ns >= 0 && age_ns < kTimestampTickNs) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTickNs - age_ns));
   return TaggedFile{*std::move(info), *std::move(etag), std::nullopt};

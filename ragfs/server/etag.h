@@ -21,7 +21,8 @@ inline constexpr uint64_t kMaxHashedBytes = 1 << 20;
 // The quoted tag of a file of up to kMaxHashedBytes.
 std::string content_etag(std::string_view content);
 
-// The quoted tag of a larger file. It also detects changes of a file of any size. Errors: those of stat().
+// The quoted tag of a larger file. Comparing two results also detects a change to a file of any size.
+// Errors: those of stat().
 Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path);
 
 // The metadata and entity tag of a file or directory.
@@ -31,7 +32,8 @@ struct TaggedFile {
   std::optional<Bytes> content;  // the bytes that `etag` describes; absent for directories and large files
 };
 
-// Reads a small file, or the version of a large one. Errors: those of stat(), read() and version().
+// Reads a small file, or the version of a large one. Sleeps up to 20 ms if a large file was just modified.
+// Errors: those of stat(), read() and version().
 Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path);
 
 class Preconditions {

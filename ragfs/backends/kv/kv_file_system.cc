@@ -200,7 +200,7 @@ FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx
     const auto exact = values_.find(prefix + std::string(name));
     if (exact == values_.end()) {
       entries.push_back(directory_info(name));
-    } else if (exact == it) {
+    } else if (exact == it) {  // otherwise `it` is below a key with a value, which is already listed
       entries.push_back(exact->second.info(name));
     }
     // Skip the subtree of this name ('0' follows '/'). A plain value advances by one key only, because names such as

@@ -104,8 +104,9 @@ class LocalFileSystem final : public FileSystem {
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
   // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.
   Result<void> stat_open_file(PathView path, OpenFile& file) const;
-  // Fast path of read_file(): one pread, then one fstat whose old ctime proves that the file did not change. Always
-  // refreshes `file.status`. Returns nullopt if the file is large or may have changed. Errors: as stat_open_file().
+  // Fast path of read_file(): one pread, then one fstat. A ctime from well before the read proves that the file did not
+  // change during it (StableRead). Always refreshes `file.status`. Returns nullopt if the file is large or may have
+  // changed. Errors: as stat_open_file().
   std::optional<Result<FileContent>> try_read_small(PathView path, OpenFile& file) const;
   // Opens `path` for reading without updating its access time, so that cache misses behave like cache hits. The kernel
   // allows O_NOATIME only for the file's owner; other users get a normal open. Errors: those of LocalPaths::open().
@@ -157,7 +158,8 @@ class LocalFileSystem final : public FileSystem {
   Result<void> begin_change(TrackedCall& call, PathView path, const OpenFile& file) const;
   Result<WriteResult> write_in_place(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag);
-  // Creates a directory with exactly `mode`, unless that is the default. Returns 0 or a negated errno.
+  // Creates a directory with `mode`, regardless of the umask. kDefaultDirMode means "no preference": the umask or the
+  // parent's default ACL then applies. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
   // Call after changing a file in place. Ensures that its version has changed, and returns the new metadata.
   Result<FileMeta> finish_change(PathView path, const OpenFile& file) const;
@@ -186,6 +188,7 @@ class LocalFileSystem final : public FileSystem {
   // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
   Result<NamedEntry> find_entry(TrackedCall& call, PathView path, struct stat& status) const;
   bool may_be_same_entry(const NamedEntry& a, const NamedEntry& b) const;
+  // Renames an entry whose status is `source`, and syncs as far as the durability requires.
   Result<void> rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry, const struct stat& source,
                             PathView to, const NamedEntry& new_entry);
 
@@ -193,7 +196,8 @@ class LocalFileSystem final : public FileSystem {
   PosixFiles& files_;
   const Clock& clock_;
   LocalPaths paths_;
-  uint64_t local_clock_device_ = 0;  // the root's device if its file times come from clock_, otherwise 0
+  // The root's device if its file times come from clock_, otherwise 0. try_read_small() accepts only files on it.
+  uint64_t local_clock_device_ = 0;
   const FileSystemTraits traits_;
   std::atomic<bool> use_noatime_{true};  // cleared when the kernel first rejects O_NOATIME
   mutable TempNames temp_names_;

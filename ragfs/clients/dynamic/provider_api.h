@@ -3,8 +3,8 @@
 // OpenViking defines the layout; the names are local. The operations are those of Redis. Inputs are borrowed for the
 // duration of the call. Each output buffer and array is allocated separately with the host's alloc(), with its exact
 // size and alignment; an empty one is {nullptr, 0}. After a failure, only `error` is set.
-// Thread-safety: the host (OpenViking or ProviderLibrary) calls from many threads. create() is the first call and
-// close() the last.
+// Here, the "host" is the code that loads the library (OpenViking or ProviderLibrary), not an engine's host process.
+// Thread-safety: the host calls from many threads. create() is the first call and close() the last.
 #pragma once
 
 #include <cstddef>
@@ -83,6 +83,7 @@ struct ProviderApi {
   int32_t (*ping)(void*, Buffer* error);
   int32_t (*close)(void*, Buffer* error);
   int32_t (*get)(void*, Slice key, OptionalBuffer* out, Buffer* error);
+  // Sets `not_met` to 1 if SetOptions::condition prevented the write, otherwise to 0.
   int32_t (*set)(void*, Slice key, Slice value, SetOptions, uint8_t* not_met, Buffer* error);
   int32_t (*del)(void*, const Slice* keys, size_t count, uint64_t* removed, Buffer* error);
   int32_t (*mget)(void*, const Slice* keys, size_t count, Array<OptionalBuffer>* out, Buffer* error);
@@ -104,6 +105,7 @@ struct ProviderApi {
   int32_t (*linsert)(void*, Slice key, uint32_t after, Slice pivot, Slice value, int64_t* length, Buffer* error);
   int32_t (*lmove)(void*, Slice source, Slice target, uint32_t from_right, uint32_t to_right, OptionalBuffer* out,
                    Buffer* error);
+  // Runs the Lua script `source`. The library in openviking/provider ignores `id`.
   int32_t (*execute_script)(void*, Slice id, Slice source, const Slice* keys, size_t key_count, const Slice* arguments,
                             size_t argument_count, ScriptValue* out, Buffer* error);
   // Slots for functions of later OpenViking versions. nullptr means that a function is not supported.

@@ -83,10 +83,11 @@ Result<pid_t> spawn_with_output(std::vector<std::string>& words, int out_fd, int
   ::posix_spawn_file_actions_init(&actions);
   ::posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
   ::posix_spawn_file_actions_adddup2(&actions, error_fd, STDERR_FILENO);
-  ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);  // ours may hold file content
+  // The command must not consume this process's standard input, which may be the content of a file to write.
+  ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
   posix_spawnattr_t attributes;
   ::posix_spawnattr_init(&attributes);
-  sigset_t none;
+  sigset_t none;  // the command would otherwise inherit this thread's blocked signals
   ::sigemptyset(&none);
   ::posix_spawnattr_setsigmask(&attributes, &none);
   ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);

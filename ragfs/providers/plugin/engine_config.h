@@ -18,6 +18,7 @@ struct Abilities {
   bool native_ttl = false;     // the engine enforces TTLs
   bool whole_values = false;   // a get during a put never returns a mixture of both values
   bool may_resurrect = false;  // an erased or overwritten value can reappear
+  // Stored values survive a restart of the process that runs the plugin.
   bool outlives_process = true;
   uint32_t atomic_put = 0;  // maximum items in an atomic put; 0 = not supported
   uint32_t max_batch_keys = 64;
@@ -27,8 +28,10 @@ struct Abilities {
 // The directory to which the engine offloads objects; see OffloadDisk.
 struct OffloadDiskConfig {
   std::string directory;  // "" = none
-  std::string state_dir;  // for MountCheck; may be empty
-  // A disk that hangs for this long is fenced. A host that has not unmounted it after this long is restarted.
+  // MountCheck records the disk's mount point here, to detect a missing disk after a restart. "" = in memory only.
+  std::string state_dir;
+  // A disk that hangs for this long is fenced. After a fence or a drain, the host is asked to remove the disk from
+  // Mooncake (Op::unmount_disk). If that request keeps failing for this long, the host is restarted without the disk.
   int64_t timeout_ms = 30'000;
 };
 
@@ -46,7 +49,9 @@ struct EngineConfig {
   int64_t first_pause_ms = 100;         // initial backoff before restarting a host
   int64_t max_pause_ms = 5'000;
   int64_t hang_ms = 40'000;  // a host is killed if a request is pending for this long
-  Abilities assumed;         // used until the first connection; the engine must provide at least these
+  // The provider reports these abilities if the engine is not connected at startup. A host that connects later is
+  // rejected if it gives weaker guarantees, because the cache already relies on them; see HostChannel.
+  Abilities assumed;
   OffloadDiskConfig disk;
   // Must own everything that it uses: a thread that was blocked on the disk may call it after the provider is gone.
   std::function<void(std::string_view)> log;

@@ -4,6 +4,9 @@
 //      '-----drain()--> draining --> drained -----------+--attach()--> serving
 //   absent (it failed at startup) ----------------------'
 //
+// Here, "unmount" is Mooncake's operation that removes the disk from its store. It does not unmount a file system.
+// The "master" is the Mooncake server that tracks the location of every object.
+//
 // The state is kept here and not in the host, so it survives the host's restarts. A host is given the directory only
 // in the state `serving`. In any other state, a thread asks the running host to unmount the disk until the master
 // confirms it. Mooncake's client cannot undo an unmount, so attach() restarts the host.

@@ -4,6 +4,9 @@
 // is the constant `true`. Rules marked "patch" are disabled by code in tests/mutants, which the product does not
 // contain.
 //
+// A "check" decides whether an error means that the disk has failed: it calls fstat on the cache directory, and fences
+// the disk if that fails too. Reads and offload skip a "suspended" directory until its hung system call returns.
+//
 // Thread-safety: all functions may be called from any thread.
 #pragma once
 
@@ -24,7 +27,7 @@ enum class FenceRule : uint8_t {
   kNoSyncOnReadKind,   // patch: the check after a failed read does not call syncfs
   kSingleCheck,        // patch: errors during a check queue only one more check
   kSyncRateLimit,      // syncfs runs at most once per interval
-  kStatWithoutHandle,  // without a directory descriptor, the check uses the path
+  kStatWithoutHandle,  // without a directory descriptor, the check calls stat on the path
   kReadsStop,          // a fenced directory receives no system calls
   kReleaseQueue,       // a fence ends all offload tasks
   kHandleClosed,       // a fence closes all descriptors, so that the file system can be unmounted

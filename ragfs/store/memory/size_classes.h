@@ -1,7 +1,8 @@
 // SizeClasses: the sizes to which SlabHeap rounds up its allocations (cells). A slab is a block of equal cells.
 //
-// Small cells share a slab. Their sizes grow in steps of 8 bytes up to 256 bytes, then in 16 steps per doubling up to 1
-// KiB, then in 8. A large cell has its own power-of-two address span, of which only the needed pages are resident.
+// Small cells share a slab. Their sizes grow in steps of 8 bytes up to 256 bytes, then in 16 steps per doubling up to
+// 1 KiB, then in 8 steps per doubling. A large cell has its own power-of-two address span, of which only the needed
+// pages are resident.
 //
 // Thread-safety: immutable.
 #pragma once
