@@ -98,6 +98,7 @@ py::object get_stats(BoundClient& self, py::handle path) {
   return out;
 }
 
+// Builds the result of metrics() in upstream's format. A value times its "scale" is in the unit of the metric's name.
 class MetricList {
  public:
   void counter(const std::string& name, const py::dict& labels, uint64_t number, double scale = 1.0) {
@@ -115,6 +116,7 @@ class MetricList {
   void histogram(const std::string& name, const py::dict& labels, const OperationSnapshot& sum) {
     std::array<uint64_t, kBucketBoundsNs.size() + 1> counts{};
     uint64_t total = 0;
+    // Our bounds are powers of two. Each bucket goes to the first upstream bucket whose bound is not below its own.
     for (size_t i = 0; i < kLatencyBuckets; ++i) {
       const auto bound = std::ranges::lower_bound(kBucketBoundsNs, latency_bucket_bound_ns(i));
       counts[static_cast<size_t>(bound - kBucketBoundsNs.begin())] += sum.buckets[i];
@@ -185,7 +187,7 @@ py::object metrics(BoundClient& self) {
   out.counter("lock_conflicts_total", py::dict(), locks.conflicts_total);
   out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scan_ns, 1e-9);
   out.counter("lock_descendant_scans_total", py::dict(), locks.descendant_scans);
-  out.gauge("lock_stale", 0.0);
+  out.gauge("lock_stale", 0.0);  // not measured; reported because upstream has this series
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
   for (const MountOperations& stats : by_plugin(value_or_throw(self.client->mounts().stats(std::nullopt)))) {

@@ -250,6 +250,7 @@ class Validator {
           kCachePrefix + "mooncake.global_segment_size",
           fmt::format("{} is not allowed; 0 (none) or at least 16MiB is expected", mooncake.global_segment_size));
     }
+    // An erased object can reappear from a Mooncake SSD, so its invalidation record is kept until the object expires.
     const bool may_resurrect = mooncake.may_resurrect || !mooncake.ssd_dir.empty();
     if (may_resurrect && config_.cache.default_ttl_seconds == 0) {
       add_problem(kCachePrefix + (mooncake.may_resurrect ? "mooncake.may_resurrect" : "mooncake.ssd_dir"),
@@ -357,7 +358,7 @@ Config Config::for_root(const std::string& directory) {
   mount.path = "/";
   mount.type = "localfs";
   mount.local_dir = directory;
-  mount.revalidate_ms = 1000;
+  mount.revalidate_ms = 1000;  // other programs may edit this directory
   config.mounts.push_back(std::move(mount));
   return config;
 }

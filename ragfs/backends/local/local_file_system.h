@@ -119,7 +119,7 @@ class LocalFileSystem final : public FileSystem {
   Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
 
   // --- local_replace.cc: whole-file writes ---
-  // New contents that wait in a temporary file for commit(). `temp` is null if the write is already complete.
+  // New contents that wait in a temporary file for commit(). `temp` is null if the target was rewritten in place.
   struct Staged {
     PathView path;
     Target target;

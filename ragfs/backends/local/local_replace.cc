@@ -1,4 +1,11 @@
-// Whole-file writes of localfs. Each is staged in a temporary file and then committed, alone or in a batch.
+// Whole-file writes of localfs. Each takes two steps, alone or in a batch:
+// 1. stage() writes the data to a temporary file in the target's directory.
+// 2. commit() syncs that file (Durability::atomic and sync), renames it over the target with publish(), and syncs the
+//    directory (Durability::sync only). A batch syncs its files together, and then its directories.
+//
+// A rename cannot replace a file that has hard links or whose metadata cannot be copied; see also allows_rewrite().
+// make_temp() then returns null, and stage() rewrites the target in place. Such a write is complete after step 1, and
+// its Staged::temp is null. If only the rename fails, publish() does the rewrite.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -82,17 +89,21 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
   const int fd = file.fd.get();
   if (fd < 0) return fail_errno(fd, path);
   {
+    // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     if (!lock) return std::unexpected(lock.error());
     if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
+    // Clear the set-ID bits, and report the path as aliased if the file has hard links.
     if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
     int result = overwrite(files_, fd, file.status.st_size, data);
-    const int mtime_result = update_mtime(fd);  // also after a failure, which may have changed part of the file
+    // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
+    // change it. Set the mtime also after a failure, which may have changed part of the file.
+    const int mtime_result = update_mtime(fd);
     if (result == 0) result = mtime_result;
     if (result == 0) result = stat_fd(files_, fd, file.status);
     if (result < 0) return fail_errno(result, path);
   }
-  // Sync under `atomic` too, so that a power cut can tear the file only during this call.
+  // Sync under Durability::atomic too, so that a power cut can tear the file only during this call.
   if (durability_of(path) != Durability::none) {
     if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
   }
@@ -112,6 +123,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathVi
     return staged;
   }
   int result = write_fully(files_, staged.temp->fd(), data).error;
+  // The mtime that the kernel sets is too coarse to give every write a different version.
   if (result == 0) result = update_mtime(staged.temp->fd());
   if (result < 0) return fail_errno(result, path);
   staged.result.bytes = data.size();
@@ -159,6 +171,8 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
     return rewrite_in_place(call, path, staged.target, data->view());
   }
   if (result < 0) return fail_errno(result, path);
+  // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
+  // so it is left to the next write, which invalidates the cached times anyway.
   if (stale_temp_dirs_.take(path.parent())) remove_stale_temps(entry.dir_fd, ".");
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
@@ -203,6 +217,7 @@ Result<WriteResult> LocalFileSystem::commit_one(TrackedCall& call, Result<Staged
 
 std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call, size_t count,
                                                               const StageItem& stage_item) {
+  // Batches only serve to combine syncs.
   const size_t max_batch = config_.durability == Durability::none ? 1 : kMaxStagedFiles;
   bool any_alias = call.flags.aliased;
   std::vector<Result<WriteResult>> results;

@@ -52,6 +52,7 @@ S3Call kind_of(const S3Request& request) {
 
 // Whether readers can observe the request's effect. Uploaded parts are invisible until the upload is completed.
 bool changes_objects(const S3Request& request) {
+  // "POST ?uploads" only begins a multipart upload. A PUT or DELETE with a query uploads a part or aborts an upload.
   if (request.method == "POST") return request.query.front().first != "uploads";
   return request.method != "GET" && request.method != "HEAD" && request.query.empty();
 }
@@ -311,6 +312,7 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
     return pending.auth_corrected = true;
   }
   const std::string code = response.error ? response.error->code : "";
+  // Without an error code, as for a HEAD, the credentials may be at fault. refresh() is told whether that is certain.
   const bool is_credential_error = code.empty() || code == "InvalidAccessKeyId" || is_token_error(code);
   if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with, !code.empty(), deadline_)) {
     return false;
@@ -340,6 +342,7 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
   if (listed && !response.error) response.error = listed->error;  // the response to a HEAD gives no reason
   if (!listed || !listed->ok()) return;
   Result<ListingPage> page = parse_listing(listed->http.body);
+  // An empty page with a continuation does not prove that the key is missing.
   if (!page || (page->objects.empty() && page->prefixes.empty() && !page->next.empty())) return;
   // The key sorts before all other keys that start with it.
   if (page->objects.empty() || page->objects.front().key != key) {

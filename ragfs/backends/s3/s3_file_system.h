@@ -92,7 +92,8 @@ class S3FileSystem final : public FileSystem {
     std::optional<ObjectMeta> object;
     bool marker = false;        // the object "path/" exists
     bool has_children = false;  // other keys start with "path/"
-    bool has_reserved = false;  // one of those is an object of s3fs itself
+    bool has_reserved = false;  // one of those is an internal object of s3fs (kReservedPrefix)
+    // Sets the three flags from the first objects of a listing of `directory_key`.
     void add(const std::string& directory_key, const std::vector<ListedObject>& first_objects);
     // Some programs mark a directory with an empty object of the same name.
     bool is_dir() const { return (marker || has_children) && (!object || object->size == 0); }
@@ -115,7 +116,10 @@ class S3FileSystem final : public FileSystem {
   // permission_denied if the object is missing and the path may not be listed.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
 
+  // Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
   std::optional<Path> path_below(PathView root, std::string_view relative_key) const;
+  // Serves the listings of a walk from one recursive listing of `root`, which is stored in `tree` on first use. A
+  // directory that `tree` lacks is listed separately. The arguments must outlive the result.
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
 
   Result<PathLockTable::Held> lock(const Context& ctx, const std::vector<PathLockRequest>& requests);

@@ -59,7 +59,6 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   return listings;
 }
 
-// Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
 std::optional<Path> S3FileSystem::path_below(PathView root, std::string_view relative_key) const {
   Path path(root);
   while (!relative_key.empty()) {

@@ -31,6 +31,7 @@ MutationTable::MutationTable(MutationTableLimits limits)
       subtrees_(total_records_) {}
 
 std::atomic<uint64_t>& MutationTable::word_of(const RecordPath& path, ObjectKind kind) noexcept {
+  // This hash equals KeySpace::key_hash(), with which last_mutation() selects the word.
   if (kind != ObjectKind::subtree) return objects_[hash_of_kind(path.trail.text_hash(), kind) % kObjectWords];
   return path.trail.size() - 1 < kShardDepth ? above_shards_ : shards_[shard_id(path.trail) % kShards];
 }
@@ -141,6 +142,7 @@ void MutationTable::drop_all_through(uint64_t through) {
 }
 
 void MutationTable::enforce_limits() {
+  // Folding needs no summary word update: each folded mutation has already updated its own word.
   const auto into_subtree = [this](const RecordName& parent, uint64_t value) { subtrees_.set(parent, value); };
   // Fold a sixteenth of the limit, so that the next mutation need not fold again.
   if (paths_.size() > limits_.max_path_records) paths_.fold(limits_.max_path_records / 16 + 1, into_subtree);
@@ -167,6 +169,8 @@ bool MutationTable::save(DomainState& state, size_t max_records) const {
 void MutationTable::resume(const DomainState& state) {
   // Add 1, so that this run's entries are newer than all entries of earlier runs.
   if (rule_enabled(Rule::kMarkerClock)) clock_.store(state.clock + 1);
+  // Restored records update no summary word. These two words cover every entry, so raising them keeps the results of
+  // last_mutation() and last_mutation_in_shard() upper bounds.
   last_subtree_mutation_.store(clock());
   above_shards_.store(clock());
   if (rule_enabled(Rule::kMarkerRecords)) {

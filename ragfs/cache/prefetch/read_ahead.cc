@@ -51,6 +51,7 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, const EpochSta
       predicts_(executor.config().enabled),
       cooldown_(executor.config().cooldown_ms) {}
 
+// All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
 ReadAhead::~ReadAhead() {
   (void)stop(Deadline::never());
   executor_.remove_owner(mount_.counters());
@@ -70,6 +71,7 @@ bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
 
 bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
   if (!predicts_ || throttled() || !provider_available()) return false;
+  // The hash seed depends on the trigger, so each trigger has its own cooldown for a path.
   if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
     return false;
@@ -273,6 +275,7 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
     if (candidates.size() >= limit * kCandidatesPerObject) break;
     if (!may_read(item.path, item.kind)) continue;
     const MountPath& target = targets.emplace_back(mount_, item.path);
+    // Skip the lookup of an entry that is probably in memory. If it is absent or invalid, only a prefetch is lost.
     if (tiers_.may_hold_in_memory(target.at, item.kind)) {
       targets.pop_back();
       continue;
@@ -282,12 +285,15 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
   }
   if (keys_to_find.empty()) return;
   Context ctx;
-  ctx.is_prefetch = items.front().reason != Reason::warm;  // hot keys have been read before
+  // With is_prefetch, the new entries are evicted first until they are read. The items of warm(), which are never mixed
+  // with others, are not predictions but restore the working set, so they are stored as ordinary entries.
+  ctx.is_prefetch = items.front().reason != Reason::warm;
   const auto found =
       reader_.lookup_many(keys_to_find, ctx.deadline, ctx.is_prefetch ? NearCopy::prefetch : NearCopy::yes);
   RAGFS_PAUSE_POINT("prefetch.looked_up");
   size_t read = 0;
   for (size_t i = 0; i < candidates.size(); ++i) {
+    // An entry of an old epoch is left to its next reader, which revalidates it and reads the file only if it changed.
     if (found[i].hit || found[i].old_epoch) {
       // A copy to the near cache saves a later reader the round trip.
       if (found[i].copied_to_near) count_fill(*candidates[i], found[i].hit->envelope.payload.size());
@@ -310,7 +316,7 @@ bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath&
     return false;
   }
   if (!loaded->filled) return true;  // another caller is reading it
-  executor_.spend(loaded->bytes);
+  executor_.spend(loaded->bytes);  // charges the byte budget that may_continue() checks
   count_fill(item, loaded->bytes);
   return true;
 }

@@ -64,7 +64,8 @@ class ReadAhead {
   static constexpr std::string_view kOverviewEnd = "/.overview.md";
   static constexpr size_t kCandidatesPerObject = 4;  // lookups per backend read
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope };
-  // Why an entry is prefetched; `named`: an overview names it. The share of used prefetches is tracked per reason.
+  // Why an entry is prefetched. The share of used prefetches is tracked per reason. The first three follow a listing.
+  // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
   struct Item {
     Path path;
@@ -107,6 +108,7 @@ class ReadAhead {
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to max_objects of the missing ones.
   void read_items(const std::vector<Item>& items);
+  // Reads one item from the backend into the cache. Returns false if the read fails.
   bool read_item(const Context& ctx, const Item& item, const MountPath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
   // From the cache, after a prefetch if necessary. nullptr if that fails.

@@ -61,8 +61,8 @@ class DiskShard {
     uint64_t queue_bytes = uint64_t{64} << 20;
     size_t queue_records = 65'536;
     int64_t flush_ms = 2'000;          // maximum wait for a bucket to fill
-    int64_t task_timeout_ms = 60'000;  // additional time after which an unwritten object is dropped
-    int64_t removal_wait_ms = 5;       // maximum time that a delete waits for the tombstone log
+    int64_t task_timeout_ms = 60'000;  // a queued object is dropped after flush_ms plus this time
+    int64_t removal_wait_ms = 5;       // maximum wait for a tombstone write; see DiskTier::erase()
   };
   // State shared by all shards. Reference counted because a blocked thread may outlive the SecondTier.
   struct Shared {

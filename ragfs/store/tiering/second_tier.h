@@ -1,13 +1,17 @@
 // SecondTier: extends a MemoryTier with local disks. Evicted objects are written to disk, and memory misses are looked
 // up there.
 //
-// By default only objects that were used twice are admitted (touch_filter.h). They wait in a bounded queue per disk.
+// By default an evicted object is admitted to disk only if it was hit in memory, was put as `preferred`, or has been
+// evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
 // Objects with repeated disk hits are promoted back to memory. A disk failure causes misses, never errors.
 //
 // Every put and erase runs inside a ChangeGuard, which deletes the key from disk and invalidates copies in transit
-// (change_tracker.h). A get that starts after a put or erase has returned therefore never sees an older value.
+// between the tiers. Each copy carries a ticket: the value of ChangeTracker::now() from before the object was read. The
+// destination discards the copy if the key has been put or erased since then (store/index/change_tracker.h). A get that
+// starts after a put or erase has returned therefore never sees an older value.
 //
-// ShardSet assigns keys to disks, and drains and attaches disks.
+// ShardSet assigns keys to disks, and drains and attaches disks. A background control thread calls DiskShard::tick()
+// periodically, which detects hung disks and drops objects that have been queued for too long.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -32,15 +36,15 @@ struct SecondTierConfig {
   static constexpr size_t kMaxDirectories = 16;
 
   std::vector<DiskTierConfig> disks;          // 1 to 16 directories
-  bool admit_all = false;                     // false: admit only objects that were used twice
+  bool admit_all = false;                     // admit every evicted object, instead of the default above
   bool offload_on_put = false;                // also write objects when they are put, not only on eviction
   uint32_t promote_hits = 2;                  // disk hits before promotion to memory; 0 = never
   uint64_t queue_bytes = uint64_t{64} << 20;  // offload queue limit per directory
   size_t queue_records = 65'536;              // the same limit, in objects
   int64_t flush_ms = 2'000;                   // maximum wait for a bucket to fill
-  int64_t task_timeout_ms = 60'000;           // additional time after which an unwritten object is dropped
+  int64_t task_timeout_ms = 60'000;           // a queued object is dropped after flush_ms plus this time
   int64_t read_timeout_ms = 1'000;            // a slower disk read is a miss
-  int64_t removal_wait_ms = 5;                // maximum time that a delete waits for the tombstone log
+  int64_t removal_wait_ms = 5;                // maximum wait for a tombstone write; see DiskTier::erase()
   std::string state_dir;                      // records the mount points of the disks (mount_check.h); may be empty
   const Clock* clock = &Clock::system();      // must outlive the tier
 
@@ -95,6 +99,7 @@ class SecondTier final : public EvictionSink {
   // Call after a put, once its ChangeGuard is destroyed. With `offload_on_put`, queues the key's current value.
   void after_put(std::string_view key, uint64_t hash);
 
+  // The memory tier takes a ticket before it selects objects to evict, and passes it to evicted() with each of them.
   uint64_t before_eviction() noexcept override { return shared_->changes.now(); }
   void evicted(const EvictedObject& object, uint64_t ticket) override;
 
@@ -121,6 +126,7 @@ class SecondTier final : public EvictionSink {
   void begin(uint64_t hash, Deadline deadline);
   // Queues a copy of the object for its disk, unless DiskShard::should_skip() rejects it.
   void offload(const EvictedObject& object, uint64_t ticket);
+  // Copies a disk hit to memory, unless it has expired or its key has changed since `ticket`.
   void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched);
   // Offloads either the small objects in memory or the others, and waits for queue space if necessary.
   void flush_memory(bool small, Deadline deadline);

@@ -1,4 +1,4 @@
-// TouchFilter: remembers approximately which keys were evicted before, for admission to disk on second use.
+// TouchFilter: remembers approximately which keys were evicted before. SecondTier admits those keys to disk.
 //
 // Each slot holds one fingerprint. A new key overwrites the slot's previous key, so old keys are forgotten without any
 // cleanup. The false positive rate is 1 in 32,768.
@@ -24,6 +24,7 @@ class TouchFilter {
   // Records the hash and returns true if it was already present.
   bool touch(uint64_t hash) noexcept {
     std::atomic<uint16_t>& slot = slots_[(hash >> 16) & (slots_.size() - 1)];
+    // The lowest bit is set so that no fingerprint equals 0, the value of an empty slot.
     const auto fingerprint = static_cast<uint16_t>((hash & 0xffff) | 1);
     return slot.exchange(fingerprint, std::memory_order_relaxed) == fingerprint;
   }
