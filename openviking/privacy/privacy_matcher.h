@@ -27,7 +27,7 @@ namespace ragfs::openviking {
 struct PrivacyHit {
   size_t begin = 0;  // offset of the secret in the input, in code points as in a Python str
   size_t end = 0;
-  std::string reference;  // the ambiguous placeholder if the secret has several
+  std::string reference;  // `ambiguous_placeholder` (see compile()) if the secret has several references
 };
 
 struct PrivacyHits {

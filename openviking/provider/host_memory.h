@@ -1,6 +1,7 @@
 // HostMemory: copies results into memory from the allocator of OpenViking (the host), as provider_api.h requires.
 //
-// copy_out() returns false if an allocation fails, and then leaves nothing allocated.
+// copy_out() returns false if an allocation fails, and then leaves nothing allocated. After a success, the host owns
+// the memory and frees it.
 // Thread-safety: immutable.
 #pragma once
 

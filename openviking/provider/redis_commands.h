@@ -1,4 +1,4 @@
-// RedisCommands: implements Commands by sending them to Redis with unchanged keys.
+// RedisCommands: implements OpenViking's cache operations (commands.h) by sending them to Redis with unchanged keys.
 //
 // Keys and values equal those of OpenViking's built-in Redis provider, so processes with either can share a cache.
 // A batch is a pipeline of one command per key, because its keys may be in different slots of a cluster. It is not

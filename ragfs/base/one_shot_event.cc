@@ -28,7 +28,7 @@ void sleep_while(std::atomic<uint32_t>& word, uint32_t value, Deadline deadline)
 
 void OneShotEvent::set() noexcept {
   if (state_.exchange(kSet, std::memory_order_acq_rel) == kHasWaiters) wake(kInitialWakeups);
-  scheduler_hooks::wake(this);
+  scheduler_hooks::wake(this);  // for tests: wakes the threads that wait in a DeterministicScheduler
 }
 
 void OneShotEvent::wake(int waiters) noexcept {

@@ -75,9 +75,10 @@ Result<Json> ServerClient::call(std::string_view route, const std::string& body,
   if (curl == nullptr) return fail(ErrorCode::internal, "cannot initialize libcurl");
   std::string response;
   char problem[CURL_ERROR_SIZE] = {};
+  // Rounded up, because libcurl treats 0 as no timeout.
   const int64_t timeout_ms = deadline.is_never() ? kMaxCallMs : deadline.remaining_ns() / 1'000'000 + 1;
   curl_easy_setopt(curl, CURLOPT_URL, fmt::format("{}/api/v1{}", url_, route).c_str());
-  curl_easy_setopt(curl, CURLOPT_PROXY, "");
+  curl_easy_setopt(curl, CURLOPT_PROXY, "");  // ignore $http_proxy and similar variables
   curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, kConnectTimeoutMs);
   curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, static_cast<long>(timeout_ms));

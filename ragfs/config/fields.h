@@ -12,7 +12,7 @@ const Section& config_section();
 // Subsections that are defined in separate files.
 const Section& mooncake_fields();
 const Section& yuanrong_fields();
-const Section& dynamic_fields();
+const Section& dynamic_fields();  // provider `dynamic`: a cache library written for OpenViking
 const Section& s3_fields();
 const Section& sql_fields();
 const Section& queue_fields();

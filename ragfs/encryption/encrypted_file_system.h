@@ -32,7 +32,8 @@ enum class KeyRule : uint8_t {
 
 class EncryptedFileSystem final : public FileSystemWrapper {
  public:
-  // Checks that the storage is not in use without encryption, and creates the guard file if it is missing.
+  // Checks that the storage is not in use without encryption, and creates the guard file if it is missing. Only storage
+  // without a guard file is searched for unencrypted files, so files that are added later are not detected.
   // Errors: config (the storage has unencrypted files, or uses another root key); those of `inner`.
   static Result<std::shared_ptr<EncryptedFileSystem>> open(std::shared_ptr<FileSystem> inner,
                                                            std::shared_ptr<const KeyRing> keys, KeyRule rule);
@@ -108,7 +109,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 };
 
 // Returns the file system to mount at `path`: `storage` wrapped in encryption with OpenViking's KeyRule for that path,
-// or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache.
+// or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache. Without keys, the
+// guard file is read from `backend` to detect encrypted storage.
 // Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path);

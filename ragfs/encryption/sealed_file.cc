@@ -130,10 +130,12 @@ Result<std::string> Sealer::seal(const SecretKey& account_key, std::string_view 
   std::string sealed;
   sealed.reserve(content.size() + kSealedOverheadBytes);
   sealed += kMagic;
+  // The rest of the fixed header. Each 16-bit length is below 256, so its first byte is 0.
   for (const size_t byte : {size_t{kVersion}, size_t{key_source_}, size_t{0}, kWrappedKeyBytes, size_t{0}, kNonceBytes,
                             size_t{0}, kNonceBytes}) {
     sealed.push_back(static_cast<char>(byte));
   }
+  // Leave space for the wrapped key before the nonces and for the ciphertext after them; encrypt() fills both.
   sealed.resize(kFixedBytes + kWrappedKeyBytes);
   sealed.append(random.nonces.data(), random.nonces.size());
   sealed.resize(content.size() + kSealedOverheadBytes);
@@ -154,6 +156,7 @@ Result<Bytes> Sealer::open(const SecretKey& account_key, std::string_view sealed
     return fail(ErrorCode::invalid_data,
                 fmt::format("unsupported encryption format version {}; expected {}", version, kVersion));
   }
+  // Offsets 6, 8 and 10 hold the lengths of the wrapped key and the two nonces. Only the standard sizes are accepted.
   if (sealed.size() < kSealedOverheadBytes || read_be16(sealed, 6) != kWrappedKeyBytes ||
       read_be16(sealed, 8) != kNonceBytes || read_be16(sealed, 10) != kNonceBytes) {
     return fail(ErrorCode::invalid_data, "the encrypted file is truncated or its header is corrupt");

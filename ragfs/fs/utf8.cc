@@ -18,6 +18,8 @@ Sequence read_sequence(std::string_view text) {
   const auto lead = static_cast<unsigned char>(text[0]);
   if (lead < 0x80) return {lead, 1, true};
   size_t length = 0;
+  // The valid range of the next byte. For the second byte it can be narrower, which excludes overlong encodings (after
+  // E0 and F0), surrogates (after ED) and values above kMaxCodePoint (after F4).
   unsigned char low = 0x80;
   unsigned char high = 0xBF;
   if (lead >= 0xC2 && lead <= 0xDF) {

@@ -17,10 +17,10 @@
 
 namespace ragfs {
 
-// The moment before a mutation's backend call.
+// The time and the sequence number just before a mutation's backend call. CacheWriter uses them to cache written files.
 struct MutationStart {
-  int64_t time_ns = 0;  // DomainClock::now_ns()
-  uint64_t sequence = 0;
+  int64_t time_ns = 0;    // DomainClock::now_ns(); becomes the fill time of the new entry
+  uint64_t sequence = 0;  // the current number, not a new one; a higher record reveals a concurrent mutation
 };
 
 struct MutationCommit {
@@ -41,7 +41,8 @@ class MutationRecorder {
   MutationCommit commit(std::span<const AffectedObject> objects, int64_t may_land_for_ms);
   // Ends a mutation that did not reach the backend.
   void abort(std::span<const AffectedObject> objects);
-  // Invalidates a subtree and the listings above it, for a change that is discovered only after the backend call.
+  // Invalidates a subtree and the listings above it, for a change that is discovered only after the backend call,
+  // such as a write that turns out to have passed through a symlink.
   void record_subtree(const CachePath& at);
 
   // True if the entry, or a subtree that contains it, is marked as running.

@@ -222,7 +222,6 @@ void ReadAhead::read_hot(const Path& scope) {
   read_items(items_of(hot, Reason::hot));
 }
 
-// `before` is the file that was read before `name`; empty if the sequence is already established.
 void ReadAhead::read_sequence(const Path& directory, const std::string& before, const std::string& name) {
   if (!is_worthwhile(Reason::sequence)) return;
   const SharedListing listing = listing_of(directory, Reason::sequence);
@@ -240,6 +239,7 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
     if (auto path = child_path(directory, (*next)->name))
       items.push_back({*std::move(path), ObjectKind::file, Reason::sequence});
   }
+  // A read of the middle file starts the next prefetch, before the reader reaches the end of this one.
   if (!items.empty()) items[items.size() / 2].marked = true;
   read_items(items);
 }

@@ -4,9 +4,10 @@
 // - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
 // - two consecutive files of a directory: the following files, and more once half of those have been read;
 // - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
-// - a miss or a listing in a scope with known hot keys: those keys.
+// - a miss or a listing in a scope: the scope's hot keys, which are its most frequently read entries (hot_keys.h).
 // Prefetches are ordinary fills, but count neither as hits nor as misses. Their entries are evicted first until they
 // are read (store/memory/s3_fifo.h). Predictions that have rarely been used are suspended (prefetch_yield.h).
+// Each prefetched entry is remembered until it is read (a use), or is changed, evicted or unread for too long (waste).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -35,7 +36,8 @@ class ReadAhead {
   ReadAhead(const ReadAhead&) = delete;
   ReadAhead& operator=(const ReadAhead&) = delete;
 
-  // Without `may_trigger`, the access only updates the statistics of earlier prefetches.
+  // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false; the read then
+  // starts no prefetch and only counts an earlier one as used or wasted.
   void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
     if (unread_.size() != 0) {
       if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]]
@@ -45,11 +47,15 @@ class ReadAhead {
       on_overview(path, payload);
   }
   void on_miss(PathView path, bool may_trigger);
+  // These two report the lookup of a listing and start no prefetch. A miss of a prefetched entry means that it was
+  // changed or evicted before its first read.
   void on_listing_hit(PathView path);
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
+  // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
   void on_listing(PathView path, const SharedListing& listing);
-  // A prefetch is wasted if its entry changes or is evicted unread. Waste below `path` is counted at the next miss.
-  void on_change(PathView path) {  // called for a mutation of `path`
+  // Called for a mutation of `path`: counts unread prefetches of the file and of its parent's listing as waste. Entries
+  // below `path` cannot be found by hash; each is counted when a read misses it or when expire_unread() removes it.
+  void on_change(PathView path) {
     count_waste(path, ObjectKind::file);
     if (!path.is_root()) count_waste(path.parent(), ObjectKind::listing);
   }
@@ -62,7 +68,9 @@ class ReadAhead {
 
  private:
   static constexpr std::string_view kOverviewEnd = "/.overview.md";
-  static constexpr size_t kCandidatesPerObject = 4;  // lookups per backend read
+  // A task reads at most PrefetchConfig::max_objects entries from the backend. It looks up this many times as many,
+  // because some are already cached.
+  static constexpr size_t kCandidatesPerObject = 4;
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope };
   // Why an entry is prefetched. The share of used prefetches is tracked per reason. The first three follow a listing.
   // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
@@ -89,6 +97,7 @@ class ReadAhead {
   // True if prefetching is possible and the cooldown of this trigger and path has passed. Restarts the cooldown.
   bool try_trigger(Trigger trigger, PathView path);
   void submit(PrefetchPriority priority, std::function<void()> task);
+  // False while the reason is suspended because too few of its prefetches were used.
   bool is_worthwhile(Reason reason);
 
   void count_waste(PathView path, ObjectKind kind) {
@@ -104,20 +113,25 @@ class ReadAhead {
   // For each subdirectory: its abstract if `urgent`, otherwise its overview and listing.
   std::vector<Item> items_below(const Listed& listed, bool urgent);
   void read_hot(const Path& scope);
+  // Prefetches the files that follow `name` in the listing, provided that `before`, the file read previously, directly
+  // precedes `name`. `before` is empty if the sequence is already established.
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
   void read_below_overview(const Path& directory, const Bytes& overview);
-  // Looks up all items with one get_many and reads up to max_objects of the missing ones.
+  // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items);
-  // Reads one item from the backend into the cache. Returns false if the read fails.
+  // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
   bool read_item(const Context& ctx, const Item& item, const MountPath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
   // From the cache, after a prefetch if necessary. nullptr if that fails.
   SharedListing listing_of(const Path& directory, Reason reason);
   SharedListing cached_listing(const MountPath& target);
+  // True if the mount caches `path` and its cache policy allows prefetching it.
   bool may_read(PathView path, ObjectKind kind) const;
   bool provider_available() const;
   void count(CacheCounter counter, uint64_t by = 1) { mount_.counters().add(counter, by); }
+  // Counts a finished prefetch and remembers it in unread_.
   void count_fill(const Item& item, uint64_t bytes);
+  // Removes old entries from unread_ and counts them as waste. Does nothing if it ran recently.
   void expire_unread();
   int64_t now_ms() const { return clock_.monotonic_ns() / kNsPerMs; }
 
@@ -133,7 +147,7 @@ class ReadAhead {
   UnreadPrefetches unread_;
   PrefetchYield yield_;
   SequentialReads sequences_;
-  std::atomic<int64_t> swept_ms_{0};
+  std::atomic<int64_t> swept_ms_{0};  // when expire_unread() last scanned unread_
 };
 
 }  // namespace ragfs

@@ -14,7 +14,7 @@
 namespace ragfs {
 
 struct EpochPointer {
-  uint64_t run_id = 0;
+  uint64_t run_id = 0;  // 0 means "no run" and is invalid in a stored pointer
   uint64_t epoch = 0;
   int64_t written_at_ns = 0;  // wall clock of the writer
   std::string writer;         // for the operator: "pid 4711 on host"

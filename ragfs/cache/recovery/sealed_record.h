@@ -1,5 +1,6 @@
 // The framing of the small recovery records: magic number, version, length and checksum.
 //
+// To "seal" a record is to add this framing; nothing is encrypted.
 // Used for the epoch pointer, clean marker, last-writer record and hot keys (docs/formats.md, "Recovery records").
 // Callers treat a damaged or unknown record like a missing one.
 // Thread-safety: the functions are pure. FieldWriter and FieldReader are not thread-safe.

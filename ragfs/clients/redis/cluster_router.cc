@@ -16,6 +16,7 @@ namespace {
 
 constexpr int64_t kRefreshEveryNs = 100 * kNsPerMs;
 
+// An address that cannot be parsed yields port 0, so the error appears when a connection is attempted.
 Endpoint endpoint_at(const std::string& address, bool tls) {
   auto endpoint = Endpoint::parse((tls ? "rediss://" : "redis://") + address);
   return endpoint ? *endpoint : Endpoint{.host = address, .port = 0, .tls = tls};
@@ -88,7 +89,7 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, cons
                                                             Deadline deadline) {
   const std::string host = to.host.empty() ? endpoint_at(from.name(), false).host : to.host;
   const std::string target = node_address(host, to.port);
-  if (!moved) {
+  if (!moved) {  // ASK redirects one command during a migration; the slot keeps its owner
     MutexLock lock(mutex_);
     return pool_locked(target);
   }
@@ -235,7 +236,7 @@ void ClusterRouter::connect_to_all(const SlotOwners& owners) {
       if (closed_) return;
       pool = pool_locked(address);
     }
-    // An unreachable node changes the incarnation when it is first connected.
+    // A failure is harmless: the incarnation then changes later, when the first connection to this node succeeds.
     (void)pool->run(encode_command({"PING"}), 1, Deadline::in_ms(context_.config.connect_timeout_ms), true);
   }
 }

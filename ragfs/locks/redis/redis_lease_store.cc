@@ -16,10 +16,18 @@ using redis::RespValue;
 constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
+// In the scripts, `holder` is the owner field of a token, including any adopter suffix. A token from before `oldest` is
+// stale. Every write extends the lifetime of the hash to twice the expiry, so Redis deletes only abandoned hashes.
+
 // KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
 // Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one.
-// Modes: "acquire" takes the locks, "query" changes nothing, "query_all" also reports stale tokens as conflicts, and
-// "check" only removes stale tokens.
+// The first loop looks for a conflict at each path, above it and, for a tree lock, below it. A malformed token is a
+// conflict and is never removed. The second loop writes the tokens; an existing token keeps its suffix and kind T.
+// Every mode reports conflicts:
+// - "acquire" removes the stale tokens that would conflict, and takes the locks if no conflict remains;
+// - "check" removes these stale tokens too, but takes no lock;
+// - "query" changes nothing and ignores stale tokens;
+// - "query_all" changes nothing and reports stale tokens as conflicts.
 constexpr std::string_view kAcquireScript = R"lua(
 local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
 local time = redis.call('TIME')
@@ -69,6 +77,7 @@ end
 return {removed}
 )lua";
 
+// Removes the owner's tokens, except those that another store has adopted.
 // KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, then the paths.
 constexpr std::string_view kDropScript = R"lua(
 local time = redis.call('TIME')
@@ -103,6 +112,8 @@ return kinds
 
 // KEYS: one per token. ARGV: expiry in ms, adopter suffix, mode, then path, owner and expected token ("" = any of the
 // owner) of each. Mode "park" removes the suffix from the owner, "resume" adds it, and "renew" leaves it as it is.
+// A token with this store's suffix is always ours. A token without a suffix may have been adopted by upstream, or
+// adopted and parked again by another store, so it must also equal the expected token if one is given.
 // Returns two values per token: the new token ("" = lost), and 1 if the old one was stale.
 constexpr std::string_view kRenewScript = R"lua(
 local time = redis.call('TIME')
@@ -208,7 +219,7 @@ Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const Requests& req
   for (const LockRequest& request : requests) {
     Held& held = attach(request.path, owner, start_ns);
     held.tree = held.tree || request.tree;
-    held.token.clear();
+    held.token.clear();  // the script rewrote the token and does not return it
   }
   return found;
 }
@@ -269,7 +280,9 @@ bool RedisLeaseStore::forget_release(const std::string& path, const std::string&
   return std::erase_if(pending_releases_, matches) > 0;
 }
 
-// No minimum age is needed: while the caller acquires a conflicting lock, LeaseManager admits no other owner.
+// A token whose release failed would block this process until the next retry_releases(), so acquire() removes it at
+// once. drop() needs no minimum age here: the caller's conflicting lock is already in LeaseManager's table, so the
+// token's owner cannot acquire the path again meanwhile.
 bool RedisLeaseStore::finish_release(const LockConflict& conflict) {
   {
     const MutexLock lock(mutex_);
@@ -360,7 +373,8 @@ Result<bool> RedisLeaseStore::renew_owned(const Requests& requests, const std::s
 Result<bool> RedisLeaseStore::verify(const Requests& requests, const std::string& owner) {
   const Result<bool> held = renew_owned(requests, owner, "renew");
   if (held) return held;
-  // Other processes may still reach Redis, so the tokens count only while they cannot have expired.
+  // The renewal failed. Other processes may still reach Redis and remove expired tokens, so accept only tokens that
+  // were renewed within half the expiry. The other half remains for the caller's operation.
   const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
@@ -376,6 +390,7 @@ bool RedisLeaseStore::renew(const Requests& requests, const std::string& owner) 
 
 bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
   const bool renewed = renew_owned(requests, owner, "park").value_or(false);
+  // LeaseManager parks the lease even if the renewal failed, and later calls resume() or stop_renewing().
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
     if (Held* const held = find(request.path, owner)) ++held->parked;
@@ -430,7 +445,8 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::run_adopt(cons
 }
 
 Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const LockHandoff& handoff) {
-  // Check the claims first, so that a rejected handoff leaves the tokens for another adopter.
+  // First check, without changing the tokens, that they lock everything in `handoff.covered`. A rejected handoff then
+  // leaves the tokens for another adopter.
   const auto offered = run_adopt(handoff, "query");
   if (!offered || !*offered) return offered;
   if (auto valid = check_claims(handoff, **offered); !valid) return std::unexpected(std::move(valid.error()));

@@ -4,7 +4,13 @@
 // one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One script acquires
 // a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/` or `/local` would
 // span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the token expires.
-// A parked token waits for another process to adopt (take over) its lease. The adopter appends `~ID` to the owner.
+//
+// A handoff passes a lease to another thread or process. The owner ID stays the same, so an adopter appends its suffix
+// `~ID`, which is random per RedisLeaseStore. The owner field of a token changes as follows:
+//   acquire()  OWNER     a new token
+//   park()     OWNER     offered for adoption; this store's suffix is removed, and the token is still renewed
+//   adopt()    OWNER~ID  taken over; no other store can adopt, renew or release it until it is parked again
+//   resume()   OWNER~ID  the same, when the adopter is the store that parked the token
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -77,12 +83,14 @@ class RedisLeaseStore final : public LeaseStore {
   Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
   // Adds a reference to a token that Redis confirmed after `start_ns`.
   Held& attach(const std::string& path, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
-  // Drops one reference to each token, and returns the paths of the tokens that have none left.
+  // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
+  // only parked references.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the tokens of `owner` that are at least `min_age_ms` old, so that a retried release keeps a token that the
   // owner has acquired since. Returns false if Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
+  // Queues the tokens for retry_releases(). A token that does not fit in the queue is left to expire.
   void release_later(const std::vector<std::string>& paths, const std::string& owner);
   // Removes an entry of release_later(). Returns whether there was one.
   bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
