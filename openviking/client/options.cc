@@ -321,7 +321,7 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
         "storage.agfs.cachefs.backend=cache");
   }
   warn_about_ov_conf(file, agfs, path, options);
-  // Otherwise only the first worker process could write.
+  // Several worker processes need a shared cache. Otherwise the writer lock would let only the first of them write.
   const Json workers = file.value("/server/workers"_json_pointer, Json());
   options.config.cache.shared = workers.is_number() && workers > 1;
   const bool has_cache = file.contains("cache") || config.contains("cache");

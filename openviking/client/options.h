@@ -21,15 +21,21 @@
 namespace ragfs::openviking {
 
 struct Options {
+  // Whether the mounts cache files. OpenViking sets it, and RAGFS_CONFIG may override it. `config.cache.enabled` does
+  // not decide this.
   bool cache_enabled = false;
   Config config;  // its mounts and pathlock sections are not used
   // Upstream's defaults differ from those of config.pathlock, which the module ignores.
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
   std::optional<LogConfig> log;  // destination of warnings (module_log.h)
-  // OpenViking's provider, `redis` or `dynamic`, before RAGFS_CONFIG is applied. It also stores locks and queues.
-  // `enabled` says whether OpenViking caches files in it.
+  // The provider that OpenViking configured (upstream's "CacheRuntime"), if it is `redis` or `dynamic`. Queues and,
+  // with Redis, locks can be stored there. RAGFS_CONFIG changes only `config.cache`, the provider for files.
+  // `runtime->enabled` is OpenViking's original value of cache_enabled. If it is true, upstream RAGFS may have cached
+  // files there, and Client::open() invalidates those entries (upstream_cache.h).
   std::optional<CacheConfig> runtime;
-  std::vector<std::string> bypass_prefixes;  // OpenViking's, which also apply below each mount point
+  // Subtrees that OpenViking excludes from caching. Each applies as an absolute path and relative to every mount point.
+  std::vector<std::string> bypass_prefixes;
+  // OpenViking's `traversal_mode: cached_traversal`: grep reads through the cache (MountConfig::cached_grep).
   bool cached_traversal = false;
   std::shared_ptr<const KeyRing> keys;     // for all mounts except queues; nullptr = no encryption
   GitOptions git;
@@ -38,8 +44,11 @@ struct Options {
   bool has_redis() const { return runtime && runtime->provider == "redis"; }
 };
 
-// `config` is null if the caller passed none. `config_path` names ov.conf. An empty path means no file.
-// `git_section` is the section `git` of the file git_config_path, or null. It applies if `config` has no such section.
+// Builds Options from the arguments of the Python constructor:
+// - `config_path` names ov.conf; "" means no file.
+// - `config` is the dictionary of sections, or JSON null if the caller passed none.
+// - `git_section` is the section `git` of the file that the argument git_config_path names, or JSON null. It applies
+//   only if `config` has no such section.
 // Errors: ValueError, RuntimeError or TypeError, with upstream's messages.
 ClientResult<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
                                     const nlohmann::json& git_section);

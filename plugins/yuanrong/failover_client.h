@@ -4,6 +4,8 @@
 // therefore calls start_failover(). Destroying an SDK client takes seconds if its worker is dead and blocks while the
 // worker is suspended, so replaced clients are destroyed on detached threads. Clients of failed failover attempts are
 // destroyed on the failover thread instead, which bounds the number of threads.
+//
+// probe(), incarnation() and shut_down() require that connect() has succeeded and shut_down() has not been called.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 

@@ -46,7 +46,8 @@ Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Co
 Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis)
     : config_(std::move(config)), redis_(std::move(redis)), mounts_(std::move(keys)) {
   PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
-  // With `shared`, every cache hit is revalidated anyway.
+  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may then have
+  // changed the locked paths, so a new lease invalidates them. With `cache.shared`, every hit is revalidated anyway.
   if (locks.make_store && !config_.cache.shared) {
     locks.on_lease = [this](const std::vector<LockRequest>& requests) { invalidate_leased(requests); };
   }
@@ -152,6 +153,8 @@ Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& opt
 
 Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOptions& options) {
   AttachReport report;
+  // A backend that cannot provide the default durability, sync, gets only a warning. open_mount() has rejected an
+  // explicit setting that the backend cannot provide.
   if (mount.config->durability.empty() && mount.config->is_persistent()) {
     if (const auto supported = check_durability(mount.backend->traits(), Durability::sync); !supported) {
       report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, supported.error().message));

@@ -69,7 +69,8 @@ class MountManager {
   // Calls in progress finish on the old mount. Errors: mount_point_not_found.
   Result<void> detach(PathView path);
 
-  // Claims a storage_location() for a mount that is being opened, until unreserve().
+  // Claims a storage_location() for a mount that is being opened, so that a concurrent call cannot mount overlapping
+  // storage before attach() has recorded this mount. Call unreserve() after attach(), even if that fails.
   // Errors: mount_point_exists; config if the location overlaps that of another mount.
   Result<void> reserve(const Path& path, const std::string& location);
   void unreserve(const std::string& location);

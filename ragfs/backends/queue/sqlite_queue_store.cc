@@ -150,7 +150,7 @@ class SqliteQueueStore final : public QueueStore {
 
   const QueueConfig config_;
   InUseLock in_use_lock_;
-  sql::Pool pool_;
+  sql::Pool pool_;  // `embedded`: SQLite runs in this process, so the pool closes its connections before fork()
 };
 
 Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig& config) {

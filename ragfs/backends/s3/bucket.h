@@ -136,12 +136,13 @@ class Bucket {
   };
   enum class OnFailure : uint8_t { stop, keep_going };
   // Runs server-side copies in parallel and returns the metadata of each target, in input order. If the store
-  // cannot copy, the objects are downloaded and uploaded one by one.
+  // cannot copy, objects up to S3Config::max_single_copy_bytes are downloaded and uploaded one by one.
   // Errors: not_found (the source is missing); cancelled (skipped because another copy failed).
   std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure on_failure) const;
 
  private:
   S3Request copy_request(const std::string& from, const std::string& to) const;
+  // Interprets the response to a delete. A missing key is a success. `target` is used in the error message.
   Result<void> check_delete(const Result<S3Response>& response, std::string_view target) const;
   // Appends the keys that were not deleted to `failed_keys`. Errors: not_supported if the store rejects DeleteObjects.
   Result<void> remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
@@ -165,9 +166,11 @@ class Bucket {
   };
   // Returns for each write whether it can be sent.
   std::vector<Result<void>> prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const;
+  // Runs a multipart upload: creates it, sends the parts, and completes it. Aborts it after a failure.
   SentWrite send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
   Result<S3Response> send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
                                  SentWrite& sent) const;
+  // Returns the ETags of the parts, in order.
   Result<std::vector<std::string>> send_parts(RequestGroup& group, const Upload& upload,
                                               const std::string& upload_id) const;
   // Sends a put that exceeds S3Config::part_bytes as a multipart upload.

@@ -1,4 +1,10 @@
 // Bucket methods that modify objects: single and multipart uploads, deletes and server-side copies.
+//
+// RequestGroup retries requests. If S3Response::has_unknown_attempt is set, an earlier attempt may have been applied
+// without a response, and may itself have caused the 404 or 412 of the retry.
+//
+// A store is assumed to have every StoreFeature until a response shows otherwise. Such a response marks the feature as
+// missing, so the code tests the feature again after a request to decide whether to use the fallback.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -14,7 +20,7 @@ namespace {
 constexpr size_t kMaxDeleteBatchKeys = 1000;
 constexpr size_t kMaxParts = 10'000;
 constexpr int kMaxCopyAttempts = 5;
-constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 UUIDs; S3 limits user metadata to 2 KB
+constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 UUIDs of 36 bytes, with commas; S3 allows 2 KB of user metadata
 
 // Stores backed by a file system reject a name that would be both a file and a directory. Their error codes differ.
 std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
@@ -132,6 +138,7 @@ Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
 std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const {
   std::vector<std::string> keys;
   for (const Put& put : puts) keys.push_back(put.key);
+  // On a hierarchical store, rejects conflicts between files and directories and deletes leftover directories.
   std::vector<Result<void>> results = prepare_keys(*this, call, keys);
   for (size_t i = 0; i < puts.size(); ++i) {
     if (!results[i] || !puts[i].options.is_conditional() || puts[i].options.may_drop_condition) continue;
@@ -163,7 +170,7 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
     if (puts[i].data.size() > config().part_bytes && can_upload_parts()) {
       sent.push_back(send_large(call, puts[i]));
       if (can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
-      sent.pop_back();
+      sent.pop_back();  // the store has no multipart uploads; send the object with a single PUT
     }
     sent.push_back({"", fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
     small.push_back(i);
@@ -257,6 +264,7 @@ Result<void> Bucket::check_delete(const Result<S3Response>& response, std::strin
   const bool is_missing = response->status == 404 && (response->error || response->http.body.empty());
   if (response->ok() || is_missing) return {};
   Error error = error_of(*response, fmt::format("DELETE {}", target), config());
+  // The 404 of a proxy says nothing about the key, so it must not be reported as not_found.
   if (error.code == ErrorCode::not_found) error.code = ErrorCode::io;
   return std::unexpected(std::move(error));
 }
@@ -275,6 +283,7 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
   };
   return run_requests(
       group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) -> Result<void> {
+        // Statuses 400 and 404 also count as a rejection of DeleteObjects: a missing key never fails the whole batch.
         if (response && (response->is_not_implemented() || response->status == 400 || response->status == 404)) {
           return fail(ErrorCode::not_supported, "DeleteObjects");
         }
@@ -310,7 +319,7 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   const bool in_batches = config().batch_delete && !endpoint_->features.lacks(StoreFeature::batch_delete);
   Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
-    // With conditions, the store may only have rejected those.
+    // If the batch had ETag conditions, the store may still support batches without them.
     if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
     failed_keys.clear();
     done = remove_individually(*group, objects, only_unchanged, failed_keys);
@@ -367,6 +376,7 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vecto
   std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
   std::vector<std::string> targets;
   for (const Copy& item : copies) targets.push_back(item.to);
+  // As in prepare_puts(), checks the targets on a hierarchical store.
   const std::vector<Result<void>> prepared = prepare_keys(*this, call, targets);
   const auto store_copies = [&] { return !endpoint_->features.lacks(StoreFeature::copy); };
   std::vector<size_t> small;
@@ -394,6 +404,7 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vecto
         });
   }
   if (store_copies()) return results;
+  // The store cannot copy. That was known before, or parse_copy() has just detected it.
   for (const size_t i : small) {
     if (!results[i]) results[i] = copy_through_client(call, copies[i]);
     if (!results[i] && on_failure == OnFailure::stop) break;
@@ -417,6 +428,7 @@ Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& co
 Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy item) const {
   for (int attempt = 1;; ++attempt) {
     Result<ObjectMeta> result = copy_in_parts(call, item);
+    // A failed x-amz-copy-source-if-match gives status 412, which error_of() maps to io.
     const bool source_may_have_changed = !result && result.error().code == ErrorCode::io;
     if (!source_may_have_changed || attempt == kMaxCopyAttempts) return result;
     Result<std::optional<ObjectMeta>> source = head(call.ctx, item.from);

@@ -113,6 +113,7 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
     }
     PutOptions options = put_options(path);
     options.only_new = only_new;
+    // If the store may ignore If-None-Match for this write, check first that the file does not exist.
     const bool is_enforced =
         bucket_.endpoint().features.put_conditions_verified && data.size() <= bucket_.config().part_bytes;
     if (only_new && options.may_drop_condition && !is_enforced) {

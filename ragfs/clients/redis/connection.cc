@@ -32,6 +32,7 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
   const RespValue& reply = request.replies[0];
   if (!reply.is_error()) return {};
   const ReplyError kind = classify(reply.text.view());
+  // Without a password, the PING only tests for login errors. Other errors are left to the commands that follow.
   if (credentials.password.empty() && !is_fatal_login_error(kind)) return {};
   if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
@@ -110,6 +111,8 @@ Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, cons
     if (!was_closed(**opened, identified.error())) return setup_error(identified.error());
     opened = connect_to_database(context, endpoint, deadline);
     if (!opened || attempt < kIdentifyAttempts) continue;
+    // The peer closed the connection on every attempt to identify it, so it is taken for a proxy (see was_closed()).
+    // Use the new connection without sending the identity commands.
     (*opened)->identity.is_proxy = true;
     break;
   }

@@ -38,13 +38,15 @@ class PostgresConnection final : public Connection {
 
   PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, const ServerAddress& address);
   // Waits for the results of the last query. Returns the first error, or else the last result.
+  // `sent` is false if libpq failed to send the query; the connection then becomes unusable.
   Result<Reply> await_result(bool sent, Deadline deadline);
   std::unexpected<Error> mark_unusable(ErrorCode code, std::string_view why);
   Error error(const PGresult* result) const;
 
   std::unique_ptr<PGconn, Finish> connection_;
-  const ForkGuard socket_guard_;
-  const std::string name_;  // server URL for error messages
+  const ForkGuard socket_guard_;  // closes the copy of the socket in a child of fork()
+  const std::string name_;        // server URL for error messages
+  // See ServerAddress. stall_timeout_ms_ includes the lock timeout, because the server is silent during a lock wait.
   const int64_t lock_timeout_ms_;
   const int64_t stall_timeout_ms_;
   const bool sync_commits_;

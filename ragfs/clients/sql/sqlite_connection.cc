@@ -13,6 +13,7 @@ namespace ragfs::sql {
 namespace {
 
 constexpr int kStepsBetweenChecks = 10'000;  // SQLite instructions between checks of the deadline
+// A wait inside SQLite delays fork() and interrupts, so it is short. retry_while_busy() provides longer waits.
 constexpr int64_t kMaxBusyWaitMs = 100;
 
 ErrorCode sqlite_error_code(int code) {
@@ -63,7 +64,8 @@ Cell sqlite_cell(sqlite3_stmt* statement, int column) {
 
 bool may_retry_busy(Deadline busy_end) {
   if (busy_end.expired() || should_abandon_wait()) return false;
-  OneShotEvent().wait_until(Deadline::in_ms(1));  // SQLite reports some conflicts without waiting
+  // Sleep for 1 ms (the event is never set), because SQLite reports some conflicts without waiting.
+  OneShotEvent().wait_until(Deadline::in_ms(1));
   return true;
 }
 

@@ -1,7 +1,8 @@
 // DynamicProvider: caches in a library that was written for OpenViking's cache provider `dynamic`.
 //
-// That interface does not reveal a restart or failover of the store, so the provider declares `may_resurrect` and has
-// a constant incarnation. It passes no TTL, because not every library accepts one; the cache checks expiry itself.
+// That interface does not reveal a restart or failover of the store, so the provider has a constant incarnation and
+// declares `may_resurrect`: an erased or overwritten value can reappear. It passes no TTL, because not every library
+// accepts one; the cache checks expiry itself.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 

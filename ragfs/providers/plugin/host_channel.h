@@ -45,7 +45,8 @@ class HostChannel final : public Channel {
   // Starts one host and monitors it until it exits or the channel closes. Returns false if it did not start.
   bool run_host();
   void monitor(HostSession& session);
-  // Errors: config if the engine lacks an ability that has already been reported to the cache.
+  // The cache reads the engine's features and limits (Abilities) only once, so a later host must still provide them.
+  // Errors: config if it does not.
   Result<void> check_abilities(const HostSession& session);
   void log(std::string_view line) const;
 
@@ -60,6 +61,7 @@ class HostChannel final : public Channel {
   std::optional<Abilities> abilities_ RAGFS_GUARDED_BY(mutex_);
   std::string engine_version_ RAGFS_GUARDED_BY(mutex_);
   std::optional<Error> last_failure_ RAGFS_GUARDED_BY(mutex_);
+  // Numbers of attempts to start a host. restart() uses them to wait for an attempt that began after its call.
   uint64_t starts_begun_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t starts_done_ RAGFS_GUARDED_BY(mutex_) = 0;  // whether they succeeded or failed
   bool restart_requested_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -1,5 +1,6 @@
 // DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/design.md 8.1, rules 1 and 2).
 //
+// After a suspicious error, DiskFence runs a check: an fstat() that shows whether the disk still works (disk_fence.h).
 // Thread-safety: pure functions.
 #pragma once
 
@@ -23,7 +24,8 @@ enum class DiskOp : uint8_t {
 inline constexpr size_t kDiskOpCount = static_cast<size_t>(DiskOp::stat) + 1;
 
 std::string_view disk_op_name(DiskOp op);
-// True if the call may modify the file system, so that a check after its failure needs syncfs. Includes every open.
+// True if the call may modify the file system; this includes every open. After such a call fails, the check starts with
+// syncfs(), which forces a file system on a dead device to shut down.
 bool is_write_kind(DiskOp op);
 
 enum class ErrnoClass : uint8_t {

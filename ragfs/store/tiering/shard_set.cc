@@ -83,6 +83,8 @@ Result<void> ShardSet::attach(std::string_view directory, Deadline deadline) {
 Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   const std::shared_ptr<DiskShard> old = slot.shard();
   if (old->usable()) return {};
+  // Only a shard that never opened its disk, or has fenced it, can be replaced. Any other unusable shard is being
+  // drained, or is suspended because a system call hangs.
   if (old->disk() != nullptr && !old->disk()->fence().fenced()) {
     return fail(ErrorCode::would_block,
                 fmt::format("{} is {}; it can be attached after `ragfs disk drain` has finished", old->directory(),
@@ -92,7 +94,7 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   old->drain(0);
   old->wait_released(Deadline::earlier(deadline, Deadline::in_ms(kReleaseWaitMs)));
   DiskShard::Config config = slot.config;
-  config.disk.attach = true;
+  config.disk.attach = true;  // discards the objects on the disk, which may be stale
   const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, deadline);
   if (shard->disk() == nullptr) return fail(ErrorCode::unavailable, shard->reason());
   if (!replace(slot, shard)) {
