@@ -105,6 +105,8 @@ class WritePath::Write {
     // Step 5: store the new contents and delete the other entries.
     std::vector<NewValue> values;
     if constexpr (std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>) {
+      // Aliased files are never cached. After an unknown outcome, the file's content is uncertain. After the mount's
+      // root has moved, its cache keys are wrong.
       if (!aliased && !late && !whole_backend_) values = values_to_store(changes, results);
     }
     if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
@@ -277,6 +279,7 @@ FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathVie
     }
   }
   return write.run(target, [&] {
+    // Nested mounts stop caching, as in remove(). A rename only replaces an empty directory, so no root is below `to`.
     NestedRoots& roots = mount_.identity()->nested;
     NestedRoots::Marked moved_roots = roots.mark_subtree_moved(real_identity_path(ctx, from));
     std::ranges::move(roots.mark_moved(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
@@ -430,6 +433,7 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 void WritePath::invalidate_aliases(const Context& ctx, PathView path) {
   if (epochs_.in_child()) return;
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
+  // The resolved parent contains the change only if the link is in the parent's path and not in the last component.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
   recorder_.record_subtree(MountPath(mount_, known ? parent->view() : PathView()).at);
 }

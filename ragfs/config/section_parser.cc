@@ -76,6 +76,7 @@ class ValueParser {
   explicit ValueParser(ParseReport& report) : report_(report) {}
 
   void parse(const Field& field, const Node& node, const std::string& path, void* target) {
+    // Messages name the key that the user wrote, which differs from `path` for a value translated from ov.conf.
     path_ = node.origin.empty() ? path : node.origin;
     if (node.kind == Node::Kind::null) {
       return error(node, fmt::format("has no value; {} is expected", allowed_text(field)));
@@ -210,6 +211,7 @@ void ParseReport::add_warning(int line, const std::string& key, std::string_view
 
 std::string nearest_word(std::string_view word, const std::vector<std::string>& candidates) {
   std::string best;
+  // Accept one edit per three characters, but at least one and at most three.
   size_t best_distance = std::max<size_t>(1, std::min<size_t>(3, word.size() / 3)) + 1;
   for (const std::string& candidate : candidates) {
     const size_t d = edit_distance(word, candidate);
@@ -261,7 +263,8 @@ std::string resolve_host_path(const std::string& path, const std::string& file) 
 void parse_section(const Section& section, const Node& node, const std::string& path, void* target,
                    ParseReport& report) {
   const std::string display_path = path.empty() ? "(top)" : path;
-  if (node.kind == Node::Kind::null && !path.ends_with(']')) return;  // an empty section means all defaults
+  // An empty section means all defaults. An empty list item, such as mounts[0], is an error.
+  if (node.kind == Node::Kind::null && !path.ends_with(']')) return;
   if (node.kind != Node::Kind::map) {
     return report.add_error(node.line == 0 ? 1 : node.line, display_path,
                             fmt::format("{} is not allowed; a section is expected", node.describe()));

@@ -45,6 +45,8 @@ class ListingCollector {
   }
 
  private:
+  // Appends the children of the directories in `level` to `next`. The root is listed even if node_limit is 0, so that
+  // its errors are always reported.
   Result<void> list_level(Level& level, bool is_root, Level& next) {
     std::vector<size_t> directories;
     for (size_t i = 0; i < level.size(); ++i) {
@@ -161,6 +163,7 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
         paths.begin() + static_cast<ptrdiff_t>(start),
         paths.begin() + static_cast<ptrdiff_t>(std::min(paths.size(), start + kBatchSize)));
     if (ctx.should_stop()) return fail(ErrorCode::timeout, std::string(batch.front().text()));
+    // The extra byte shows whether an abstract exceeds the limit, and whether the cut would split a character.
     std::vector<Result<Bytes>> abstracts =
         options.max_total_bytes ? read_prefixes(fs, ctx, batch, options.abstract_bytes + 1) : fs.read_many(ctx, batch);
     for (size_t i = 0; i < batch.size(); ++i) {

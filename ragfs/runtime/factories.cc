@@ -72,6 +72,7 @@ Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue,
                                                       [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
   if constexpr (feature::kRedis.built) {
     Result<std::shared_ptr<redis::CommandRunner>> client = std::move(shared);
+    // Commands go through OpenViking's provider library if requested, else through the shared client or a new one.
     if (queue.through_library) {
       client = redis::LibraryCommands::open(cache.dynamic.library, cache.dynamic.given_params);
     } else if (*client == nullptr) {
@@ -202,6 +203,7 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
                     : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
                                                     : SqlConfig::Database::sqlite;
+  // The default db_path is ":memory:". An empty one makes SQLite use a temporary file.
   if (!section.db_path.empty() || section.temporary) config.db_path = section.db_path;
   config.server = {.host = section.host,
                    .port = section.port,
@@ -361,7 +363,7 @@ Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const
 std::vector<std::string> warnings_of(const FileSystem& backend) {
   if constexpr (feature::kS3.built) {
     if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) {
-      (void)check_lock_files(backend);  // the store keeps the result
+      (void)check_lock_files(backend);  // tests conditional writes; warnings() reports the result
       return store->warnings();
     }
   }

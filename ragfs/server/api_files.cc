@@ -1,8 +1,8 @@
 // Routes for files and directories: read, write, create, remove, list, stat, rename, chmod, truncate and touch.
-// Mutations lock paths in `services.handles`, the table of open file handles, so that a rename or removal cannot race
-// with a call on a handle. lock_file() is shared, lock_trees() is exclusive, and invalidate_below() makes handles
-// stale. The table needs one name per file: real_path() resolves all symlinks, real_entry_path() all but the last
-// component.
+// Mutations other than mkdir and chmod lock paths in `services.handles`, the table of open file handles, so that a
+// rename or removal cannot race with a call on a handle. lock_file() is shared, lock_trees() is exclusive, and
+// invalidate_below() makes handles stale. The table needs one name per file: real_path() resolves all symlinks,
+// real_entry_path() all but the last component.
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -142,6 +142,8 @@ HttpResponse read_control_file(Services& services, Call& call, const ReadRequest
 }
 
 // Adds a small part of a large file to `response`. Such reads must work while the file grows, as a log does.
+// If the file has changed since `file` was tagged, the bytes may belong to either version and are sent without an ETag.
+// The read fails instead if the request has a condition on the ETag, or if fewer bytes were read than expected.
 HttpResponse read_part(Services& services, const Call& call, const ReadRequest& request, const TaggedFile& file,
                        HttpResponse response) {
   if (request.span.size == 0) return response;

@@ -140,6 +140,7 @@ void HttpServer::Impl::accept() {
 void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
   services.counters.connections_total.fetch_add(1);
   const auto entry = std::make_shared<ConnectionTable::Entry>();
+  // The table needs `close` now, but the Connection is created later, on its loop. Both lambdas share this pointer.
   const auto weak_connection = std::make_shared<std::weak_ptr<Connection>>();  // used on the loop's thread only
   entry->waiting_since_ns = Clock::system().monotonic_ns();
   entry->close = [&loop, weak_connection] {
@@ -155,6 +156,7 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
         "{\"error\":\"too many connections; try again\",\"kind\":\"would_block\"}";
     error_code ec;
     socket.non_blocking(true, ec);
+    // A TLS client gets no response, because sending one would require a handshake.
     if (tls == nullptr) socket.write_some(asio::buffer(kTooManyConnections.data(), kTooManyConnections.size()), ec);
     return;
   }

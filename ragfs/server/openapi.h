@@ -19,7 +19,8 @@ const Json& openapi_source();
 // Returns the operation in openapi_source() that describes `route`, or nullptr.
 const Json* find_operation(const Route& route);
 
-// Returns the document that is served. Without tokens, it has no security requirements.
+// Returns the document that is served: openapi_source() with `version`, and without the internal extensions.
+// `with_tokens` is false if the server has no access tokens; the security requirements are then omitted.
 Json openapi_document(std::string_view version, bool with_tokens);
 
 // Adds GET /openapi.json and GET /api/v1/openapi.json.

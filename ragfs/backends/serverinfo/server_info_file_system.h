@@ -16,7 +16,7 @@ class ServerInfoFileSystem final : public FileSystem {
   explicit ServerInfoFileSystem(std::string version);
 
   const FileSystemTraits& traits() const override { return traits_; }
-  // Every mutation fails with plugin `operation not permitted: serverinfofs is read-only`.
+  // Every mutation fails with read_only.
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;

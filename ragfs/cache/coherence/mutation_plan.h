@@ -1,5 +1,7 @@
 // MutationPlan: the paths that one mutation locks and the cache entries that it invalidates (docs/design.md 3.1).
 //
+// The plan only collects them; Mutation takes the locks and records the invalidations. To "affect" an entry is to add
+// it to the entries that will be invalidated.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -27,16 +29,20 @@ class MutationPlan {
   MutationPlan(const KeySpace& keys, BackendDomain& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
-  // These three also affect the listings that show `path`.
-  void affect_file(PathView path);     // `path` is or becomes a file
-  void affect_path(PathView path);     // a file or a directory
-  void affect_subtree(PathView path);  // and everything below it
-  // All ancestors of `path`: they may be created, or vanish in a store with implicit directories.
+  // These three also affect the parent's listing. With the trait `directory_times`, they affect the grandparent's
+  // listing, which shows the parent's times. With `implicit_directories`, they call affect_ancestors().
+  void affect_file(PathView path);     // the file entry of `path`, which is or becomes a file
+  void affect_path(PathView path);     // the file entry and the listing of `path`, which may be a directory
+  void affect_subtree(PathView path);  // like affect_path(), plus all entries below `path`
+  // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
+  // last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
   // Declares that the operation creates missing ancestors of `path`. Locks the parent, so the caller can omit
   // affect_ancestors() if the parent exists once the lock is held.
   void may_create_ancestors(PathView path);
-  void affect_creatable_ancestors();  // affect_ancestors() for all paths declared that way
+  // Calls affect_ancestors() for each path passed to may_create_ancestors(). Mutation::commit() uses it after a backend
+  // call with an unknown outcome. That call may take effect after the lock is released and recreate removed ancestors.
+  void affect_creatable_ancestors();
 
   BackendDomain& backend() const { return backend_; }
   const FileSystemTraits& traits() const { return traits_; }

@@ -1,7 +1,8 @@
 // Rule: the rules that keep cached reads from being stale (docs/design.md, section 3).
 //
 // `rule_enabled(Rule::kStampCheck)` marks a check that a test can skip, to show that a stale read follows. Rules about
-// the order of steps are broken by the patches in tests/mutants instead. tests/support/rules describes each rule.
+// the order of steps have an enumerator but no such check; the patches in tests/mutants break them instead.
+// tests/support/rules/rule_catalog.cc states each rule in one sentence.
 // Without RAGFS_TEST_HOOKS, rule_enabled() is the constant `true`.
 // Thread-safety: all functions may be called from any thread.
 #pragma once
@@ -83,7 +84,7 @@ enum class Rule : uint8_t {
   kRevalidate,
   kVersionBeforeBytes,
   kRestampIsFill,
-  // Not in tests/model: aliases (3.2), clocks, versions and other processes (3.6, 3.9)
+  // Aliases (3.2), clocks, versions and other processes (3.6, 3.9). The model checker (tests/model) omits these rules.
   kNoPutAfterAliasWrite,
   kMarkerIdentities,
   kWarmVerify,

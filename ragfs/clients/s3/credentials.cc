@@ -11,7 +11,7 @@ namespace ragfs::s3 {
 namespace {
 
 constexpr int64_t kRenewAheadNs = 15 * 60 * kNsPerSec;  // as in botocore
-// These intervals protect the origin from one fetch per S3 request.
+// These intervals protect the origin of the credentials, such as STS, from one fetch per S3 request.
 constexpr int64_t kMinRenewIntervalNs = kNsPerSec;
 constexpr int64_t kRenewRetryNs = 10 * kNsPerSec;
 constexpr int64_t kUncertainRefreshIntervalNs = 30 * kNsPerSec;
@@ -80,6 +80,7 @@ void CredentialSource::update(State& state, Result<ExpiringCredentials> fetched)
   }
   const int64_t now_ns = Clock::system().wall_ns();
   const int64_t left_ns = state.expires_ns - now_ns;
+  // Renew kRenewAheadNs before the expiry, or after half of the remaining time if that is later.
   int64_t delay_ns = std::max(left_ns - kRenewAheadNs, left_ns / 2);
   if (state.error) delay_ns = std::min(delay_ns, kRenewRetryNs);
   // New credentials that seem expired are still used: the local clock may be wrong, and AWS extends the validity of
@@ -132,7 +133,7 @@ bool CredentialSource::refresh(const Credentials& rejected, bool is_certain, Dea
     }
     if (*state_.credentials != rejected) return true;
     const int64_t interval_ns = is_certain ? kMinRenewIntervalNs : kUncertainRefreshIntervalNs;
-    if (std::abs(now_ns - refreshed_ns_) < interval_ns) return false;
+    if (std::abs(now_ns - refreshed_ns_) < interval_ns) return false;  // the wall clock may have been set back
     refreshed_ns_ = now_ns;
     renewing_ = true;
   }

@@ -39,7 +39,7 @@ class DiskMonitor::Directory {
     if (result == 0) result = io_.open(".", O_RDONLY | O_DIRECTORY, lock_fd_);
     if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
     if (result == 0) result = probe();
-    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the engine evicts
+    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // a full disk has not failed; the engine evicts objects
     if (result == 0 && attach) result = delete_old_files();
     if (result == 0) return {};
     if (result == -ENOENT || result == -ENOTDIR) {

@@ -1,8 +1,12 @@
-// DiskMonitor: detects the failure of a directory that another process reads and writes.
+// DiskMonitor: detects the failure of the directory to which Mooncake, in the host process, offloads objects.
 //
 // The engine does not report the errno of a failed call, and this process does not see the failed reads of other
-// machines. So the monitor makes its own calls: a frequent stat(), and a less frequent probe_disk(). DiskFence
-// classifies their errors. A monitor covers one period of service and closes its descriptors after a failure.
+// machines. So the monitor tests the disk itself. A check is a stat() of the directory, and runs every 100 ms. Some
+// checks include a probe, which writes a file and reads it back (probe_disk()). DiskFence classifies their errors.
+//
+// A monitor ends at the first failure or at stop(), and cannot be restarted. OffloadDisk starts a new one when the disk
+// is attached again. A running monitor keeps the directory open, so the operator cannot unmount the file system until
+// closed() is true.
 //
 // All disk I/O runs on a detached thread that shares ownership of the monitor, because a hung disk can block it
 // indefinitely.
@@ -30,8 +34,10 @@ class DiskMonitor {
   struct Config {
     std::string directory;
     std::shared_ptr<MountCheck> mount_check;
-    bool attach = false;  // after the first probe, delete Mooncake's bucket files and the file DRAIN
-    int64_t hang_timeout_ms = 0;
+    // The disk returns to service and must start empty. After the first probe, the monitor deletes Mooncake's bucket
+    // files and the file DRAIN (see found_drain_file()).
+    bool attach = false;
+    int64_t hang_timeout_ms = 0;  // a check that takes longer counts as a failure
     StoreLog log;
   };
 
@@ -42,9 +48,10 @@ class DiskMonitor {
   // Waits for the mount check and the first probe. Errors: config (the directory is missing or not writable);
   // unavailable (the disk is not mounted or has failed); timeout.
   Result<void> wait_until_open(Deadline deadline);
-  // Runs the next check early. Probes stay rate limited.
+  // Runs the next check early, for example after a read error. It includes a probe only if none has run recently.
   void check_soon();
-  // Why the disk must be fenced, or nullopt.
+  // Why the disk must be fenced, or nullopt. The caller must poll this to detect a hang, because a blocked thread
+  // cannot call `changed`.
   std::optional<FenceReason> failure() const;
   FenceStats stats() const;
   // The file DRAIN keeps the directory out of service across restarts, as in the embedded provider.
@@ -75,7 +82,7 @@ class DiskMonitor {
   std::optional<Result<void>> opened_ RAGFS_GUARDED_BY(mutex_);
   std::optional<FenceReason> failure_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
-  Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);  // never, unless a check is running
+  Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);  // when the running check counts as hung; never between checks
   bool check_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
 };

@@ -9,8 +9,9 @@
 // fragmentation within a class, begin_drain() selects a sparsely used slab and MemoryTier moves its entries elsewhere.
 //
 // All slabs come from one address range so that they share huge pages, because TLB misses dominate the cost of a hit. A
-// huge page makes 2 MiB resident at once. The first 32 MiB, and huge pages that contain a released slab, therefore use
-// small pages, and the budget is exceeded by at most one huge page.
+// huge page makes 2 MiB resident at once, so the budget can be exceeded by at most one huge page. The first 32 MiB use
+// small pages, because that excess would be significant in a small heap. A huge page that contains a released slab also
+// reverts to small pages; otherwise the kernel could make the released pages resident again.
 //
 // The first cell of each slab starts at a different cache line (slab coloring). Otherwise the headers of 4.5 KiB cells,
 // for example, would map to only an eighth of the CPU's cache sets.
@@ -60,7 +61,7 @@ class SlabHeap {
   // Releases the pages of all empty slabs.
   void purge_empty() { reclaim(SIZE_MAX); }
 
-  // A slab that is being emptied. None of its cells is allocated until end_drain().
+  // A slab that is being drained, that is, emptied. None of its cells is allocated until end_drain().
   struct Drain {
     uint8_t size_class = 0;
     uint32_t slab = 0;
