@@ -10,7 +10,7 @@
 namespace ragfs::openviking {
 namespace {
 
-constexpr int64_t kMaxProgramBytes = int64_t{1} << 30;
+constexpr int64_t kMaxProgramBytes = int64_t{1} << 30;  // RE2's memory limit, which bounds the total size of secrets
 
 size_t count_code_points(std::string_view text) {
   return static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (c & 0xc0) != 0x80; }));

@@ -47,6 +47,8 @@ class Commands {
   // Returns the number of keys that existed.
   virtual Result<uint64_t> erase(Keys keys) = 0;
   // Runs INCRBY or a set or list command and returns Redis's reply. words[0] is the command and words[1] the key.
+  // The caller (library.cc) must pass the right number of arguments, and keywords in upper case. ProviderCommands does
+  // not check either.
   virtual Result<RespValue> run(const Words& words) = 0;
   // Runs a Lua script.
   virtual Result<RespValue> run_script(std::string_view /*source*/, Keys /*keys*/, const Words& /*arguments*/) {

@@ -70,6 +70,7 @@ RespValue ListValue::pop(bool right) {
   return reply;
 }
 
+// LPOP key [count], or RPOP key [count]
 Result<RespValue> ListValue::pop_many(const Words& words, bool right) {
   if (words.size() < 3) return pop(right);
   const auto count = parse_integer(words[2]);
@@ -80,18 +81,21 @@ Result<RespValue> ListValue::pop_many(const Words& words, bool right) {
   return reply;
 }
 
+// LSET key index item
 Result<RespValue> ListValue::set(const Words& words) {
   const auto index = parse_integer(words[2]);
   if (!index) return std::unexpected(index.error());
   if (items_.empty()) return invalid_list_call("no such key");
   const auto [first, end] = range(*index, *index);
+  // The second test is `-index > size`, written so that INT64_MIN does not overflow.
   if (first == end || (*index < 0 && static_cast<size_t>(-(*index + 1)) >= items_.size())) {
     return invalid_list_call("index out of range");
   }
   items_[first] = Bytes::copy(words[3]);
-  return integer_reply(1);
+  return integer_reply(1);  // instead of OK; see apply()
 }
 
+// LTRIM key first last
 Result<RespValue> ListValue::trim(const Words& words) {
   const auto first = parse_integer(words[2]);
   const auto last = parse_integer(words[3]);
@@ -99,9 +103,10 @@ Result<RespValue> ListValue::trim(const Words& words) {
   const auto [begin, end] = range(*first, *last);
   items_ =
       std::vector<Bytes>(items_.begin() + static_cast<ptrdiff_t>(begin), items_.begin() + static_cast<ptrdiff_t>(end));
-  return integer_reply(1);
+  return integer_reply(1);  // instead of OK; see apply()
 }
 
+// LREM key count item. Removes up to |count| equal items, from the tail if `count` is negative; 0 removes all of them.
 Result<RespValue> ListValue::remove(const Words& words) {
   const auto count = parse_integer(words[2]);
   if (!count) return std::unexpected(count.error());
@@ -122,6 +127,7 @@ Result<RespValue> ListValue::remove(const Words& words) {
   return integer_reply(static_cast<int64_t>(removed));
 }
 
+// LINSERT key BEFORE|AFTER pivot item
 Result<RespValue> ListValue::insert(const Words& words) {
   if (items_.empty()) return integer_reply(0);
   const auto pivot = std::ranges::find(items_, words[3], &Bytes::view);
@@ -143,10 +149,12 @@ Result<RespValue> ListValue::apply(const Words& words) {
   if (name == "LREM") return remove(words);
   if (name == "LINSERT") return insert(words);
   if (name != "LRANGE" && name != "LINDEX") return fail(ErrorCode::not_supported, std::string(name));
+  // LRANGE key first last, or LINDEX key index, which is handled as the range from `index` to `index`.
   const auto first = parse_integer(words[2]);
   const auto last = parse_integer(words.back());
   if (!first || !last) return std::unexpected(first ? last.error() : first.error());
   const auto [begin, end] = range(*first, *last);
+  // `-first > size`, written so that INT64_MIN does not overflow.
   const bool before_first = *first < 0 && static_cast<size_t>(-(*first + 1)) >= items_.size();
   if (name == "LINDEX") return begin == end || before_first ? RespValue() : text_reply(items_[begin]);
   return array_reply(std::span(items_).subspan(begin, end - begin));

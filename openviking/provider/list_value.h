@@ -21,7 +21,9 @@ class ListValue {
   std::string text() const;
   bool empty() const { return items_.empty(); }
 
-  // Runs any list command except LMOVE. Errors: invalid_argument, with Redis's messages.
+  // Runs any list command except LMOVE. `words` must meet the requirements of Commands::run(). LSET and LTRIM return
+  // the integer 1 where Redis returns OK; their callers ignore the reply.
+  // Errors: invalid_argument, with Redis's messages; not_supported for any other command.
   Result<RespValue> apply(const Words& words);
   RespValue pop(bool right);  // returns null if the list is empty
   void push(bool right, Bytes item) { items_.insert(right ? items_.end() : items_.begin(), std::move(item)); }

@@ -177,6 +177,7 @@ Result<RespValue> ProviderCommands::add(const CacheKey& key, std::string_view de
   return integer_reply(sum);
 }
 
+// LMOVE source target LEFT|RIGHT LEFT|RIGHT. Locks the keys in the order of their hashes to avoid a deadlock.
 Result<RespValue> ProviderCommands::move(const Words& words) {
   const CacheKey source = key_of(words[1]);
   const CacheKey target = key_of(words[2]);

@@ -26,7 +26,8 @@ Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView fro
   return Path::join(to, from.name());
 }
 
-// An interrupted move has already created `to`. Repeating the command must not move the rest to a path inside it.
+// Like resolve_target(), but returns `to` itself if the command repeats an interrupted move. On localfs and s3fs, a
+// move may take several steps. An interrupted one has already created `to`, and the rest must not go to a path inside.
 Result<Path> resolve_move_target(Instance& instance, const Context& context, PathView from, PathView to) {
   Result<Path> target = resolve_target(instance.fs(), context, from, to);
   const Result<Mount> mount = instance.table().mount_of(from);
@@ -76,6 +77,7 @@ class TreeCopy {
     Progress progress(session_.console(), "copying", entries->size());
     for (size_t i = 0; i < entries->size(); ++i) {
       const TreeEntry& entry = (*entries)[i];
+      // tree() is depth first, so the first child of a directory directly follows it.
       const bool has_children = i + 1 < entries->size() && (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/");
       code = first_failure(code, add_entry(entry, to, has_children));
       if (pending_.size() == kBatchSize) code = first_failure(code, copy_pending(progress));

@@ -11,8 +11,9 @@
 
 namespace ragfs::server {
 
-// These return the name under which to lock a file, which several paths may reach through symlinks. real_path() follows
-// every link. real_entry_path() keeps the last component, as removals and renames do. Missing components are kept.
+// These resolve symlinks, so that all paths to a file take the same lock in the HandleTable. real_path() follows every
+// link. real_entry_path() does not follow the last component, because removals and renames act on the link itself.
+// Components that do not exist are kept unchanged.
 Path real_path(Services& services, const Context& ctx, PathView path);
 Path real_entry_path(Services& services, const Context& ctx, PathView path);
 
@@ -20,7 +21,8 @@ Path real_entry_path(Services& services, const Context& ctx, PathView path);
 HttpResponse write_file(Services& services, Call& call);
 
 // Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::lock_trees().
-// Errors: those of FileSystem::remove(); invalid_argument for a control file; would_block.
+// Errors: those of FileSystem::remove(). With conditions also: invalid_argument for a path in a control backend;
+// permission_denied without the read scope; would_block if every compare-and-swap attempt lost to another process.
 Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive);
 

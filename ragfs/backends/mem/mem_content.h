@@ -2,7 +2,8 @@
 //
 // read() returns immutable Bytes without copying, and later writes do not affect them. An append takes amortized
 // O(appended bytes), because it writes into spare capacity beyond the range that readers hold. Copies of a MemContent
-// share their buffer until one of them is modified.
+// share their buffer. Only the copy that ends at the last written byte of the buffer may append in place; every other
+// modification allocates a new buffer.
 //
 // Thread-safety: not synchronized; the file system's lock guards it. The returned Bytes may be used without that lock.
 #pragma once

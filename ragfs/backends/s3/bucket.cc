@@ -18,7 +18,9 @@ ObjectMeta meta_from(const HttpResponse& response, uint64_t size) {
 
 FileMeta ObjectMeta::file_meta() const {
   FileMeta meta{.size = size, .mtime_ns = mtime_ns, .cacheable = exact};
-  // The ETag is required: size and a time in seconds do not identify the content.
+  // The ETag is required: size and a time in seconds do not identify the content. The time is included so that a
+  // rewrite with the same content gets a new version. It is truncated to seconds, the resolution of Last-Modified, so
+  // that every kind of response gives the same version.
   if (exact && !etag.empty()) meta.version = fmt::format("{}-{}-{}", etag, size, mtime_ns / 1'000'000'000);
   return meta;
 }
@@ -26,6 +28,7 @@ FileMeta ObjectMeta::file_meta() const {
 S3Request Bucket::head_request(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
 
 S3Request Bucket::get_request(std::string key, uint64_t offset, uint64_t size) {
+  // RequestGroup uses range_offset and range_bytes to trim the body if the store ignores the Range header.
   S3Request request{.method = "GET", .key = std::move(key), .range_offset = offset, .range_bytes = size};
   if (offset == 0 && size == 0) return request;
   const std::string last = size == 0 || offset + size - 1 < offset ? "" : fmt::format("{}", offset + size - 1);
@@ -37,6 +40,7 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
   if (!response) return std::unexpected(std::move(response.error()));
   if (response->status == 404) return std::nullopt;
   if (!response->ok()) return std::unexpected(error_of(*response, "HEAD", config()));
+  // The HEAD was denied, and RequestGroup found the object with a listing instead. There are no headers to parse.
   if (const std::optional<ListedObject>& listed = response->listed) {
     return ObjectMeta{.size = listed->size, .mtime_ns = listed->mtime_ns, .etag = listed->etag};
   }
@@ -51,6 +55,7 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
   if (!response) return std::unexpected(std::move(response.error()));
   // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
+  // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
   if (absent || response->is_stored_directory()) return std::nullopt;
   if (response->status == 416) return Content{.meta = meta_from(response->http, 0)};  // the range is past the end
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));

@@ -252,6 +252,7 @@ Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std
     // Some stores give this status for a missing key, which an earlier attempt of this request may have deleted.
     if (!response->has_unknown_attempt) return false;
     const auto current = parse_head(group->run(head_request(key)));
+    // Reports success only if the HEAD shows that the key no longer exists.
     return current && !*current;
   }
   if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));

@@ -1,8 +1,11 @@
 // CleanMarker: the provider entry `clean:{namespace}:{run_id}`, written by a clean shutdown. It holds the state that
 // the next run needs to resume the epoch.
 //
-// After writing the marker, a run must update the last-writer record before it modifies a backend. If the state exceeds
-// 1 MiB, no marker is written and the next start is cold. Format: docs/formats.md, "Recovery records".
+// The marker does not cover mutations that follow it. A run that modifies a backend after writing the marker must
+// therefore first change the last-writer record, which prevents a warm start from that marker (warm_start.h).
+//
+// If the state exceeds 1 MiB, no marker is written and the next start is cold.
+// Format: docs/formats.md, "Recovery records".
 // Thread-safety: pure functions.
 #pragma once
 

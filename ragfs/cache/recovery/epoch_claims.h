@@ -49,7 +49,8 @@ class EpochClaims {
   Result<void> claim(uint64_t epoch, const std::string& incarnation);
   Result<void> renew() { return claim(epoch_, incarnation_); }  // the same epoch, under a new run ID
   void abandon() { run_id_ = 0; }
-  // From now on a pointer with this run ID does not count as another writer.
+  // The predecessor is the run named by the epoch pointer at startup or at a rejoin. From now on, a pointer with its
+  // run ID does not count as another writer.
   void set_predecessor(uint64_t run_id) { predecessor_ = run_id; }
 
   PointerState classify(const std::optional<EpochPointer>& pointer) const;

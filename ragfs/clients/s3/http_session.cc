@@ -15,7 +15,8 @@ namespace {
 constexpr int64_t kStallCheckMs = 250;  // interval between checks for stalled transfers
 constexpr long kMaxCachedConnections = 16;
 
-// libcurl and OpenSSL take global locks, which a child would inherit. A DeferFork makes fork() wait for such calls.
+// libcurl and OpenSSL take global locks. A child that is forked while one is held would inherit it locked and deadlock.
+// Each DeferFork in this file makes fork() wait until the calls in its scope have returned.
 bool curl_is_ready() {
   const DeferFork defer_fork;
   static const bool ready = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;  // thread-safe since 7.84
@@ -179,6 +180,7 @@ Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
     curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
   } else if (request.method != "GET") {
     if (request.method != "DELETE" || !request.body.empty()) {
+      // POST mode sends a body from memory without a copy. CURLOPT_CUSTOMREQUEST then replaces the method's name.
       curl_easy_setopt(easy, CURLOPT_POST, 1L);
       curl_easy_setopt(easy, CURLOPT_POSTFIELDS, request.body.data() == nullptr ? "" : request.body.data());
       curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));

@@ -22,6 +22,7 @@ Result<void> EngineConfig::validate() const {
   if (in_process ? plugin.empty() : command.empty()) {
     return fail(ErrorCode::config, fmt::format("{}: is missing", in_process ? "plugin" : "command"));
   }
+  // OffloadDisk restarts the host process to attach a disk, so it cannot work without a host.
   if (in_process && !disk.directory.empty()) return fail(ErrorCode::config, "a disk needs isolation: process");
   constexpr std::string_view kAllowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-:";
   if (key_prefix.size() > kMaxPrefixBytes || key_prefix.find_first_not_of(kAllowed) != std::string::npos) {
@@ -33,6 +34,7 @@ Result<void> EngineConfig::validate() const {
     return fail(ErrorCode::config, fmt::format("arena_bytes: {} is invalid; expected a power of two", arena_bytes));
   }
   if (auto ok = in_range("arena_bytes", static_cast<int64_t>(arena_bytes), kMiB, 4096 * kMiB); !ok) return ok;
+  // A request may use a quarter of the arena, and a value may occupy a block of twice its size (host_channel.cc).
   const auto value_limit = static_cast<int64_t>(arena_bytes / 8);
   if (auto ok = in_range("max_value_bytes", static_cast<int64_t>(max_value_bytes), 4096, value_limit); !ok) return ok;
   if (auto ok = in_range("connect_timeout_ms", connect_timeout_ms, 1, 600'000); !ok) return ok;

@@ -1,9 +1,12 @@
 // DiskProber: tests whether the disk returns the data written to it, and fences it if not.
 //
-// Some failures are invisible to DiskFence's fstat(). A disk that drops writes, or a stripe with a dead member, reports
-// success for every call, and ext4 still answers fstat() after a shutdown. A probe writes a file, syncs it, reads it
-// back (with O_DIRECT where supported) and compares the bytes. It becomes due after several consecutive bad reads, or
-// after a bucket write failed with EIO or similar (ErrnoClass::check). A bad read alone never fences the directory.
+// DiskFence checks the directory with fstat(), which misses some failures. A disk that drops writes, or a striped
+// volume with one failed disk, may report success for every call. fstat() also succeeds on an ext4 file system that was
+// forcibly shut down and fails all I/O.
+//
+// A probe writes a file, syncs it, reads it back (with O_DIRECT where supported) and compares the bytes. It becomes due
+// after several consecutive bad reads, or after a bucket write failed with EIO or similar (ErrnoClass::check). A bad
+// read alone never fences the directory.
 //
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once
