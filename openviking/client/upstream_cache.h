@@ -1,7 +1,8 @@
-// Invalidates the entries that upstream's module has left in OpenViking's cache provider.
+// Invalidates the entries that upstream RAGFS has left in OpenViking's cache provider.
 //
-// This module stores its entries under other keys, so its writes do not invalidate upstream's. After an uninstall,
-// upstream's module would serve them although the files have changed.
+// Our module uses different cache keys, so its writes do not invalidate those entries. If the user later switched back
+// to upstream RAGFS, it would serve them although the files have changed. The client therefore deletes, at startup, the
+// one key that upstream validates all its entries against.
 // Thread-safety: may be called from any thread.
 #pragma once
 

@@ -90,7 +90,8 @@ class GitSnapshots {
 
   // Returns the client's path of a file of the account.
   std::string client_path(std::string_view path) const;
-  // Returns the size of each file at and below `paths`. A path that does not exist is listed as an empty file.
+  // Returns the size of each file at and below `paths`. A path that does not exist is listed with size 0;
+  // collect_batch() skips it when the read finds no file.
   ClientResult<std::map<std::string, uint64_t>> list_files(const std::vector<std::string>& paths);
   // Adds the files at and below `paths` to `out`, and stores the contents that differ from `known`. Returns the number
   // of ignored files.
@@ -99,7 +100,8 @@ class GitSnapshots {
 
   // Computes the changes that a restore of `directory` would make.
   ClientResult<RestoreResult> plan(const GitCommit& parent, const GitCommit& source, const std::string& directory);
-  // A restore that fails after the branch has moved cannot be repeated, so this checks for locked files first.
+  // Fails if a file in `changes` is locked. Runs before the branch moves: plan() compares commits, not files, so a
+  // repeated restore would find no changes and would not retry the failed writes.
   ClientResult<void> check_unlocked(const GitChanges& changes);
   // Applies the planned writes and deletions to the files, and records the failures in `result`.
   void write_back(RestoreResult& result);

@@ -31,7 +31,7 @@ class StripedCounters {
   struct alignas(64) Stripe {
     std::array<std::atomic<uint64_t>, kCount> values{};
   };
-  std::array<Stripe, kThreadSlots + 1> stripes_;
+  std::array<Stripe, kThreadSlots + 1> stripes_;  // the last is shared by threads without an exclusive slot
 };
 
 }  // namespace ragfs

@@ -19,7 +19,7 @@ namespace ragfs {
 // Which whole-file writes are stored in the cache. The others only delete the old entry.
 enum class WriteAdmission : uint8_t {
   all,
-  read_before,  // files that this process has read, and preferred names; keeps bulk imports out
+  read_before,  // files that this process has read, and preferred names; bulk imports are not cached
 };
 
 struct CachePolicyConfig {
@@ -78,6 +78,7 @@ class MountPolicy {
   bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
   // The caller must also apply the mount's own settings (cache off, shared backend).
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
+  // True if negative entries are enabled and one of the negative_only_prefixes applies to this mount.
   bool has_negative_only() const { return !negative_only_.empty() && config_.negative_ttl_ms != 0; }
   const CachePolicyConfig& config() const { return config_; }
 

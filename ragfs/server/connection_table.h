@@ -1,8 +1,9 @@
 // ConnectionTable: shares the connection limit and the memory for message bodies fairly between clients.
 //
 // When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
-// connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is the number of a
-// bearer token (from 1), 0 for a client without one, or kAnonymous until the connection has sent an authorized request.
+// connection that is waiting for its peer instead, preferably one of the owner with the most connections or body bytes.
+// An owner is the number of a bearer token (from 1), 0 for a client without one, or kAnonymous until the connection has
+// sent an authorized request.
 // A request that is being executed is never interrupted.
 // Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a lock.
 #pragma once
@@ -29,7 +30,7 @@ class ConnectionTable {
   // The state of one connection. The connection writes the atomic fields, and the table reads them.
   struct Entry {
     std::atomic<size_t> owner{kAnonymous};     // Caller::id
-    std::atomic<int64_t> waiting_since_ns{0};  // the peer's last significant progress; kBusy during execution
+    std::atomic<int64_t> waiting_since_ns{0};  // start of the wait, or last transfer progress; kBusy during execution
     std::atomic<uint64_t> body_bytes{0};       // changed by set_body_bytes() only
     std::atomic<bool> evicted{false};          // set by the table
     std::function<void()> close;               // asks the connection to close; any thread, must not block

@@ -29,7 +29,8 @@ class RequestRules {
   // Returns the rejection if the route does not accept a body of `bytes`.
   std::optional<HttpResponse> check_body_size(const HttpRequest& request, uint64_t bytes) const;
 
-  // True for routes whose work grows with the size of the tree or file, not with the request.
+  // True for routes whose work grows with the size of the tree or file, not with the request. Such requests may
+  // occupy only a part of the worker threads.
   bool is_scan() const { return scan_; }
 
  private:
@@ -39,6 +40,7 @@ class RequestRules {
   std::vector<std::string> parameters_;
   std::vector<std::string> headers_;  // in lower case
   std::vector<std::string> fields_;   // top-level fields of a JSON body
+  // The accepted body types: application/octet-stream and application/json. With both, Content-Type decides.
   bool takes_bytes_ = false;
   bool takes_json_ = false;
   bool scan_ = false;

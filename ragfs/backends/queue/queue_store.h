@@ -1,6 +1,7 @@
 // QueueStore: the storage interface behind queuefs: named FIFO queues of messages.
 //
 // Delivery is at least once. A delivered message stays in the state "processing" until it is acknowledged.
+// Queue names may contain slashes: the queue "a/b" is nested in the queue "a".
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

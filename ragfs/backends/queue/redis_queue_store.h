@@ -63,7 +63,8 @@ class RedisQueueStore final : public QueueStore {
   void heartbeat();
   // Requeues abandoned messages. Only the leader examines the messages of other consumers.
   Result<void> recover(const std::string& queue, bool is_leader);
-  // Returns true if this store has received the message, or if the reply may still arrive.
+  // `member` is an element "MESSAGE_ID|INSTANCE_ID" of the queue's set of unacknowledged messages. Returns true if this
+  // store has received the message, or if the reply to take() may still arrive.
   Result<bool> is_in_progress(std::string_view queue, std::string_view member);
   // Returns true if the heartbeat key of `instance` exists. `known` caches the results during one recover().
   Result<bool> is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known);

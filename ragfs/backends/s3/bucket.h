@@ -71,7 +71,8 @@ class Bucket {
   // listing to one level.
   static S3Request list_request(std::string prefix, bool by_directory, size_t max_keys = 1000);
 
-  // parse_head() and parse_get() return nullopt if the object does not exist. Errors: see error_of().
+  // parse_head() and parse_get() return nullopt if the object does not exist. Errors: see error_of() in
+  // request_group.h.
   Result<std::optional<ObjectMeta>> parse_head(Result<S3Response> response) const;
   struct Content {
     Bytes data;

@@ -22,7 +22,7 @@ class ReadAhead {
       : bucket_(bucket), group_(std::move(group)), files_(std::move(files)) {}
 
   // Reads up to `size` bytes at `offset`; the result is empty at the end of the file. Prefetched files that the caller
-  // skipped are discarded. Errors: not_found, and see error_of().
+  // skipped are discarded. Errors: not_found, and those of error_of() in request_group.h.
   Result<Bytes> read(const std::string& key, uint64_t offset, uint64_t size);
 
  private:
@@ -30,6 +30,7 @@ class ReadAhead {
     size_t file;
     size_t request_id;
   };
+  // Requests the first block of the next files, until the limit on requests or bytes is reached.
   void fill();
   Result<Bytes> fetch_block(const std::string& key, uint64_t offset);
 
@@ -37,6 +38,7 @@ class ReadAhead {
   RequestGroup group_;
   const std::vector<File> files_;
   size_t next_ = 0;  // index of the first file not yet requested
+  // Requests whose responses have not been consumed, in file order, and their total expected size.
   uint64_t ahead_bytes_ = 0;
   std::deque<Prefetch> started_;
 

@@ -118,7 +118,8 @@ Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView
       [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses[0]));
   const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory, 2, std::move(responses[1]));
-  // A file needs no permission to list, and a directory needs none for the key without the slash.
+  // An access policy may allow only one of the two requests. A denied HEAD is ignored if the listing found a directory,
+  // and a denied listing is ignored if the HEAD found a file.
   const bool is_file = object && *object;
   const bool is_directory = below && !below->empty();
   if (!object && !(is_directory && is_denied(object))) return std::unexpected(object.error());
@@ -237,7 +238,7 @@ Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, u
   if (!content) return std::unexpected(std::move(content.error()));
   if (!*content || ((*content)->data.empty() && offset == 0)) {
     if (Result<void> is_file = check_not_directory(ctx, path, content->has_value()); !is_file) {
-      if (is_denied(is_file)) return fail_at(ErrorCode::not_found, path);  // whatever it is, it is not a file
+      if (is_denied(is_file)) return fail_at(ErrorCode::not_found, path);  // no object exists, so it is not a file
       return std::unexpected(std::move(is_file.error()));
     }
   }

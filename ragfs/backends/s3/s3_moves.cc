@@ -228,14 +228,15 @@ Result<bool> S3FileSystem::is_unfinished_move(const Context& ctx, PathView from,
   if (!from_key || !to_key || to.is_within(from) || from.is_within(to)) return false;
   TrackedCall call{ctx};
   const Result<bool> unfinished = DirectoryMove(bucket_, call, *from_key, *to_key).is_unfinished();
-  return is_denied(unfinished) ? Result<bool>(false) : unfinished;  // such a caller cannot have started the move
+  // A caller that lacks the permission for this check cannot have started the move.
+  return is_denied(unfinished) ? Result<bool>(false) : unfinished;
 }
 
 Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
                                           const PathState& target, bool resume) const {
   DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to));
   if (Result<void> copied = resume ? move.copy_remaining() : move.copy(target.marker); !copied) return copied;
-  // Without the directory, an empty object of the same name would appear as a file.
+  // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
   if (source.object) same_name.push_back({.key = *codec_.file_key(from), .etag = source.object->etag});
   const Result<void> removed = move.remove_source(same_name);

@@ -1,4 +1,8 @@
 // S3FileSystem: writes, mkdir and removal.
+//
+// A mutation first locks its path in this process. Writers in other processes are detected with a condition on the
+// request: If-None-Match to create a file, If-Match to replace or delete the version that was read. A Bucket::PutResult
+// holds nullopt if the condition was false. Some stores reject or silently ignore conditions (store_features.h).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -50,7 +54,8 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
 }  // namespace
 
 PutOptions S3FileSystem::put_options(PathView path) const {
-  // The lock of the path still orders the writers in this process. A lock file must exclude other processes too.
+  // If the store lacks conditions, an ordinary file is written unconditionally, and lock() orders only the writers in
+  // this process. A lock file must exclude other processes too, so its conditional write fails on such a store.
   PutOptions options{.may_drop_condition = !is_lock_file_name(path.name())};
   if (!bucket_.config().detect_content_type) return options;
   for (const ContentType& entry : kContentTypes) {
@@ -63,7 +68,7 @@ Result<void> S3FileSystem::check_absent(const Context& ctx, PathView path, const
   const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
   if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
   if (!is_denied(existing)) return std::unexpected(existing.error());
-  // Without the permission to read, only the condition can protect the file.
+  // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
   const Result<bool> supported = supports_put_conditions(bucket_, ctx, key);
   if (!supported) return std::unexpected(supported.error());
   return *supported ? Result<void>() : std::unexpected(existing.error());
@@ -73,7 +78,7 @@ Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView pat
                                                  const ObjectMeta& old) const {
   PutOptions options = put_options(path);
   options.only_if_etag = old.etag;
-  options.write_ids = old.write_ids;
+  options.write_ids = old.write_ids;  // lets earlier writers recognize their own writes; see kWriteIdHeader
   return bucket_.put(call, *codec_.file_key(path), data, std::move(options));
 }
 
@@ -114,6 +119,8 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
     PutOptions options = put_options(path);
     options.only_new = only_new;
     // If the store may ignore If-None-Match for this write, check first that the file does not exist.
+    // put_conditions_verified covers only single PUTs, and data above part_bytes is sent as a multipart upload.
+    // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
     const bool is_enforced =
         bucket_.endpoint().features.put_conditions_verified && data.size() <= bucket_.config().part_bytes;
     if (only_new && options.may_drop_condition && !is_enforced) {
@@ -241,6 +248,7 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
   });
 }
 
+// Only validates `mode`, because an object can be written without its parent directories.
 FlaggedResult<void> S3FileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
@@ -255,7 +263,8 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
     std::vector<ListedObject> keys;
     if (state->is_dir() && state->has_children) {
       if (!state->has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
-      // Objects of s3fs itself are not entries of the directory.
+      // Internal objects (kReservedPrefix), such as those left by an interrupted move, are hidden from listings. A
+      // directory that has no other children counts as empty, and they are deleted with it.
       const std::string directory = *codec_.directory_key(path);
       const Result<std::vector<ListedObject>> below = bucket_.objects_below(call.ctx, directory);
       if (!below) return std::unexpected(below.error());
@@ -285,7 +294,8 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
     if (!path.is_root()) {
       const std::string file_key = *codec_.file_key(path);
       const Result<std::optional<ObjectMeta>> file = bucket_.head(call.ctx, file_key);
-      // As in probe(), a file needs no listing, and a directory needs no HEAD.
+      // An access policy may allow only one of the two requests. A denied listing is ignored if the HEAD found a file,
+      // and a denied HEAD is ignored if the listing found objects. Any other failure is returned.
       if (!objects && !(file && *file)) return std::unexpected(std::move(objects.error()));
       if (!objects) objects = std::vector<ListedObject>();
       if (!file && (objects->empty() || !is_denied(file))) return std::unexpected(file.error());

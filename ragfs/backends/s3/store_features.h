@@ -24,6 +24,7 @@ enum class StoreFeature : uint8_t {
 };
 inline constexpr size_t kStoreFeatureCount = 8;
 
+// How the store organizes its keys. Unrelated to the cache namespace.
 enum class Namespace : uint8_t {
   unknown,
   flat,          // only keys exist, as at AWS
@@ -38,7 +39,7 @@ class StoreFeatures {
     return lacks(StoreFeature::create_condition) || lacks(StoreFeature::replace_condition);
   }
 
-  // Both PUT conditions have been seen to work. Until then, the store may be ignoring them.
+  // Set once condition_probe.h has seen both PUT conditions work. Until then, the store may be ignoring them.
   std::atomic<bool> put_conditions_verified{false};
   std::atomic<Namespace> key_namespace{Namespace::unknown};
   // A write has tried to determine key_namespace. That fails while the mount has no directory.

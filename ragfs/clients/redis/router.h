@@ -35,7 +35,7 @@ class Router {
 
 class SingleRouter final : public Router {
  public:
-  // Both arguments must outlive the router.
+  // Both arguments must outlive the router. The primary's pool updates `incarnation` after a restart or failover.
   SingleRouter(ClientContext& context, Incarnation& incarnation);
 
   bool clustered() const override { return false; }

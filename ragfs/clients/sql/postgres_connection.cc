@@ -45,6 +45,7 @@ std::string trimmed(const char* text) {
   return line;
 }
 
+// Replaces each `?` with $1, $2, ... It does not parse SQL, so a string literal must not contain `?`.
 std::string number_placeholders(std::string_view statement) {
   std::string out;
   int count = 0;
@@ -80,7 +81,7 @@ Cell postgres_cell(const PGresult* result, int row, int column) {
 // Parameter arrays for libpq. Integers are sent as text, because only the server knows the column width.
 struct BoundParams {
   explicit BoundParams(std::span<const Param> params) {
-    texts.reserve(params.size());
+    texts.reserve(params.size());  // `values` points into the elements, so they must not move
     for (const Param& param : params) {
       if (const auto* number = std::get_if<int64_t>(&param)) {
         texts.push_back(fmt::format("{}", *number));
@@ -93,7 +94,7 @@ struct BoundParams {
     }
   }
   void add(std::string_view bytes, int format) {
-    values.push_back(bytes.data() == nullptr ? "" : bytes.data());
+    values.push_back(bytes.data() == nullptr ? "" : bytes.data());  // libpq would send nullptr as SQL NULL
     lengths.push_back(static_cast<int>(bytes.size()));
     formats.push_back(format);
   }
@@ -152,6 +153,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     socket_guard = close_on_fork(PQsocket(connection.get()));
   }
   if (state == PGRES_POLLING_FAILED) {
+    // libpq provides no SQLSTATE for a failed connection attempt, so the error is classified by its text.
     const std::string why = trimmed(PQerrorMessage(connection.get()));
     const bool denied = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
     const bool absent =
@@ -243,6 +245,7 @@ Result<void> PostgresConnection::script(std::string_view statements, Deadline de
 
 // The statements of one message share a transaction, so SET LOCAL may precede the BEGIN.
 Result<void> PostgresConnection::begin(std::string_view statements, Deadline deadline) {
+  // Changes only the value `off`, so that other settings such as `remote_apply` stay in effect.
   constexpr std::string_view kSyncCommit =
       "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
   return script(fmt::format("SET LOCAL lock_timeout = {}; {}; {}", lock_timeout_ms_, statements,

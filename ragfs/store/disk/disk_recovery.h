@@ -3,7 +3,8 @@
 // prepare() does the work that must precede the first request: it deletes the files of interrupted writes, records the
 // start of this run and loads the tombstone log. A background thread then indexes the buckets while the tier is already
 // serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is left unchanged,
-// because the error may be transient. It becomes a stray: while one exists, every erase logs a tombstone.
+// because the error may be transient. It becomes a stray (bucket_files.h): it is not in the index, but a later run may
+// recover it. While a stray exists, every erase therefore logs a tombstone, even for a key that is not in the index.
 //
 // With DiskTierConfig::attach, the background thread deletes the buckets instead, because they have missed deletes.
 //

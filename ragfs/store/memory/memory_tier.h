@@ -66,7 +66,7 @@ struct MemoryTierStats {
   uint64_t objects = 0;
   uint64_t capacity_bytes = 0;
   uint64_t resident_bytes = 0;  // all memory; exceeds the capacity only by index growth
-  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables
+  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables (s3_fifo.h)
   uint64_t detached_bytes = 0;  // the part in removed or replaced objects that readers still hold
 };
 
@@ -96,6 +96,7 @@ class MemoryTier {
   // Returns nullopt for a miss. The value stays valid, and counts against the capacity, until its last Bytes is gone.
   std::optional<Bytes> get(std::string_view key, uint64_t hash);
   // Looks up by hash alone, without comparing keys. Returns an empty Bytes if nothing is found. Counts only hits.
+  // Hashes can collide, so the caller must verify the object.
   Bytes get_by_hash(uint64_t hash) noexcept;
   // True only if get() would miss for every key with this hash. A true result counts as a miss.
   bool is_absent(uint64_t hash) noexcept;
@@ -196,7 +197,7 @@ class MemoryTier {
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};
   std::atomic<bool> draining_{false};
-  std::atomic<size_t> drain_retry_threshold_{0};  // after a failed drain, the fragmented bytes needed to try again
+  std::atomic<size_t> drain_retry_threshold_{0};  // fragmented bytes needed to retry a failed drain_one_slab()
 };
 
 }  // namespace ragfs
