@@ -1,3 +1,6 @@
+// Listings and searches go through MountTable, which hides internal names such as lock files and makes result paths
+// absolute. read() and stat() need neither, so they call the resolved mount directly.
+// apply_upstream_mode() replaces the permission bits of a local file with the fixed ones that upstream reports.
 #include "openviking/client/client_reader.h"
 
 #include <fmt/format.h>
@@ -146,6 +149,7 @@ ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::
     return std::unexpected(std::move(resolved.error()));
   auto entries = table_.read_dir(ctx, location.path);
   if (!entries) return list_error(entries.error(), location);
+  // MountTable::read_dir() has already sorted the entries by ascending name, with directories first.
   if (options.sort_by == SortBy::mtime || (options.sort_by == SortBy::name && options.descending)) {
     std::ranges::stable_sort(*entries, [&](const FileInfo& a, const FileInfo& b) {
       return comes_before(a, b, options.sort_by, options.descending);
@@ -167,7 +171,8 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
   if (needs_all_entries) options.node_limit.reset();
   if (options.node_limit && *options.node_limit > 0) *options.node_limit += query.offset;
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
-    // The result is empty, but a path that is not a directory is still an error.
+    // With node_limit 0 the walk does not list the path, but a path that is not a directory must still be an error.
+    // With level_limit 0 the path is never checked, whatever the node_limit.
     if (auto listed = table_.read_dir(ctx, location.path); !listed) return list_error(listed.error(), location);
   }
   auto entries = table_.tree(ctx, location.path, options);
@@ -186,15 +191,18 @@ ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view p
   if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   auto page = table_.glob(ctx, location.path, pattern, options);
-  // Upstream reports a missing path before an invalid token.
+  // The remaining steps only select the error that upstream raises. It reports a missing path before an invalid token.
+  // GlobOptions treats an empty token as the first page, so that token is rejected here.
   if (has_token && options.token.empty()) {
     if (!page) return list_error(page.error(), location);
     const auto info = location.mount.file_system->stat(ctx, location.in_mount());
     if (!info) return list_error(info.error(), location);
     return fail_with("AGFSInvalidOperationError", "invalid operation: empty continuation token");
   }
+  // The walk parses the token before it lists the path. Token errors have no code of their own, only a message.
   const bool bad_token = !page && page.error().message.find("token") != std::string::npos;
   const bool is_local = location.plugin() == "localfs";
+  // On localfs, the path must be a directory even for an empty page. With level_limit 0 the walk has not checked that.
   if (bad_token || (page && page->entries.empty() && is_local)) {
     const auto info = location.mount.file_system->stat(ctx, location.in_mount());
     if (!info) return list_error(info.error(), location);
@@ -213,6 +221,7 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
   if (!options.exclude_path.empty()) {
     ResolvedPath excluded;
     const bool is_valid = resolver_.resolve(options.exclude_path, ClientOp::list, excluded).has_value();
+    // A path that is invalid or outside all mounts contains no file, so it excludes nothing.
     options.exclude_path = is_valid ? std::string(excluded.path.text()) : std::string();
   }
   std::vector<GrepMatch> matches;
@@ -226,6 +235,8 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
     result =
         fail(ErrorCode::invalid_operation, "the matches exceed 256 MiB; set node_limit or request fewer context lines");
   }
+  // If `path` is within exclude_path, MountTable::grep() succeeds without checking that `path` exists. Any empty result
+  // with an exclude_path may be that case, so it also gets the stat below.
   const bool all_excluded = !options.exclude_path.empty() && matches.empty();
   if (result && !all_excluded) return matches;
   // Upstream's localfs reports a missing path before an invalid pattern. Its other backends check the pattern first.

@@ -58,7 +58,7 @@ class ClientReader {
                                                             const AgentListingOptions& options);
 
  private:
-  // Returns false if `path` cannot be served from the cache.
+  // Fills in `location`. Returns false if caching is off, or if `path` is invalid or on a control backend.
   bool resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location);
   // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
   template <typename T, typename Batch>

@@ -23,6 +23,7 @@ std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
   return std::unexpected(to_client_error(info.error(), "", ClientOp::stat));
 }
 
+// Whether an operation creates missing parent directories. It does so only if it also takes its path locks itself.
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace

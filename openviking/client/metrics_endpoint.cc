@@ -1,3 +1,4 @@
+// prometheus-cpp's Exposer runs CivetWeb, an embedded HTTP server written in C, and passes its options on to it.
 #include "openviking/client/metrics_endpoint.h"
 
 #include <arpa/inet.h>
@@ -57,7 +58,8 @@ std::optional<std::string> listening_ports_option(const std::string& address) {
   return ipv6 ? fmt::format("[{}]:{}", host, port) : fmt::format("{}:{}", host, port);
 }
 
-// Without IPv6, CivetWeb rejects an IPv6 address like one that is in use, and listens only on IPv4 for "::".
+// A CivetWeb built without IPv6 gives no usable error. An IPv6 address fails in the same way as an address that is in
+// use, and "::" silently listens only on IPv4.
 bool civetweb_lacks_ipv6() {
   constexpr unsigned kFeatureIpv6 = 8;  // MG_FEATURES_IPV6
   // Looked up by name, because prometheus-cpp may contain its own hidden copy of CivetWeb.
@@ -92,6 +94,7 @@ struct MetricsEndpoint::Server {
   std::optional<prometheus::Exposer> exposer;
 };
 
+// A child of fork() leaks the server, because its destructor would wait for threads that do not exist there.
 MetricsEndpoint::MetricsEndpoint(std::unique_ptr<Server> server)
     : server_(std::move(server)), fork_guard_([this] { abandon(&server_); }) {}
 
@@ -108,7 +111,7 @@ Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string
   server->collector = std::make_shared<PageCollector>(std::move(collect));
   const std::map<int, int> sockets_before = listening_sockets();
   int port = 0;
-  const DeferFork defer_fork;
+  const DeferFork defer_fork;  // a fork() before close_on_fork() below would keep the port open in the child
   try {
     // With two threads and a timeout, one silent client cannot block scrapes.
     server->exposer.emplace(
@@ -118,7 +121,7 @@ Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string
   } catch (const std::exception&) {
     return fail(ErrorCode::io, fmt::format("cannot listen on {}; the address is in use or not supported", address));
   }
-  // The exposer does not reveal its socket.
+  // The exposer does not reveal its socket, so look for the new socket that listens on its port.
   for (const auto& [fd, socket_port] : listening_sockets()) {
     const auto before = sockets_before.find(fd);
     if (socket_port == port && (before == sockets_before.end() || before->second != port)) server->socket = fd;

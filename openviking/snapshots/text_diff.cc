@@ -107,7 +107,7 @@ class LineComparison {
       found->second.position_after = i;
     }
     std::vector<std::pair<size_t, size_t>> points;
-    const size_t margin = a.size() / 8;
+    const size_t margin = a.size() / 8;  // a split near either end would barely shrink the larger part
     for (size_t i = a.begin + margin + 1; i < a.end - margin; ++i) {
       const Occurrences& line = lines[before_[i]];
       if (line.count_before == 1 && line.count_after == 1) points.emplace_back(i, line.position_after);
@@ -118,7 +118,8 @@ class LineComparison {
     return points[points.size() / 2];
   }
 
-  // libgit2 ends lines only at "\n". Other lines get one, after a byte that UTF-8 does not contain.
+  // libgit2 ends lines only at "\n", so one is appended to every other line. The byte 0xff, which UTF-8 does not
+  // contain, keeps such a line distinct from one that already ended in "\n".
   static std::string join_for_libgit2(const Lines& lines, LineRange range) {
     std::string text;
     for (size_t i = range.begin; i < range.end; ++i) {

@@ -4,8 +4,8 @@
 // ov.conf in openviking/client/options.cc.
 //
 // Reads service_name, cache, encryption, storage.workspace, storage.agfs.{backend, s3, cachefs, pathlock},
-// server.workers and log.level, and ignores the sections that concern only OpenViking. A moved value keeps its line and
-// key name from ov.conf (Node::origin), so that error messages refer to the operator's file.
+// server.workers and log.level, and ignores the sections that concern only OpenViking. A value that is translated to
+// another key keeps its line and key name from ov.conf (Node::origin), so that errors refer to the operator's file.
 // Thread safety: may be called from any thread.
 #pragma once
 
@@ -28,8 +28,8 @@ std::string expand_variables(std::string_view text);
 // Adds errors and warnings to `report`. After an error, the result contains only the parts that could be translated.
 Node translate_ov_conf(const Node& root, ParseReport& report);
 
-// Sets the fields that a RAGFS document cannot contain: secrets, the parameters of a provider library, and the key
-// service. `text` is the ov.conf from which `config` was translated without errors.
+// Sets the fields that a RAGFS document cannot contain: secrets, the parameters of a provider library, and the name of
+// an external service for encryption keys. `text` is the ov.conf from which `config` was translated without errors.
 void add_ov_conf_secrets(std::string_view text, Config& config);
 
 // Converts cachefs.bypass_prefixes to normalized paths, which OpenViking matches below the mount point. Omits a prefix

@@ -52,7 +52,8 @@ class LinePattern {
   LinePattern(std::unique_ptr<re2::RE2> regex, std::string literal);
   std::unique_ptr<re2::RE2> regex_;
   std::string literal_;
-  mutable std::unique_ptr<InterruptibleRegex> interruptible_;  // compiled for the first line that needs it
+  // RE2 cannot be interrupted, so this matches the lines on which RE2 could take too long. Compiled on first use.
+  mutable std::unique_ptr<InterruptibleRegex> interruptible_;
 };
 
 struct LineSearchOptions {
@@ -77,6 +78,7 @@ class LineSearch {
   void finish();
 
   uint64_t found() const { return found_; }
+  // True if a match was refused: `sink` returned false, or `budget` had failed. Reaching `max_matches` does not count.
   bool stopped() const { return stopped_; }
 
  private:

@@ -79,7 +79,8 @@ HttpResponse grep(Services& services, Call& call) {
   }
   HttpResponse response;
   if (request->stream) response.content_type = "application/x-ndjson";
-  // If no streaming slot is free, the same lines are buffered and sent at the end, so no caller can block the others.
+  // A streaming search needs its own thread, and a slot limits their number. If no slot is free, the same lines are
+  // buffered and sent at the end. Slow clients that hold all slots thus cannot block other searches.
   if (GrepSource::SearchSlot slot =
           request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
     // Validate the pattern now: the status cannot be changed after streaming has begun.

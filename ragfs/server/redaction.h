@@ -18,7 +18,8 @@ namespace ragfs::server {
 // The full message goes to `log`, which may be null, unless it only says that the path is missing or exists.
 Error redact(const Caller& caller, Error error, std::string_view subject, Log* log);
 
-// Returns `report` as `caller` may see it. Label values that describe the host are replaced by numbers.
+// Returns `report` as `caller` may see it. The availability reason is removed. In the provider's metrics, label values
+// that may be host paths or server addresses are replaced by numbers. Equal values get equal numbers.
 CacheReport redact(const Caller& caller, CacheReport report);
 
 }  // namespace ragfs::server

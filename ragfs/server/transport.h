@@ -23,13 +23,15 @@ class Transport {
   boost::asio::awaitable<boost::system::error_code> handshake();
   // Returns the number of bytes read, or 0 at the end of the stream or on an error.
   boost::asio::awaitable<size_t> read_some(char* into, size_t size);
-  // Writes a prefix of `first` followed by `second`. Returns the number of bytes written, or 0 on an error.
+  // Writes the concatenation of `first` and `second`, or only its beginning. Returns the number of bytes written, or 0
+  // on an error.
   boost::asio::awaitable<size_t> write_some(std::string_view first, std::string_view second);
   // Shuts down the sending side. Reading remains possible.
   void shutdown_send();
   void close();
   // True if the peer has closed the connection or its sending side. Does not block.
   bool peer_closed();
+  // The IP address of the peer, without the port; "" if it is unknown.
   std::string remote() const { return remote_; }
 
  private:

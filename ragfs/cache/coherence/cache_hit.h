@@ -16,6 +16,7 @@ struct CacheHit {
   Bytes object;  // owns the memory that `envelope` points into
   DecodedEnvelope envelope;
 
+  // The payload is the last part of `object`. The result shares its memory.
   Bytes payload() && { return std::move(object).slice(object.size() - envelope.payload.size()); }
   FileMeta meta() const {
     FileMeta meta;

@@ -1,5 +1,7 @@
 // PrefetchConfig: the prefetch settings of one coherence domain, for PrefetchExecutor and ReadAhead.
 //
+// A trigger is an access that starts a prefetch task, such as a listing; read_ahead.h lists the kinds. The read rate
+// counts the cache hits and misses of all mounts.
 // Thread-safety: a value.
 #pragma once
 
@@ -15,7 +17,7 @@ struct PrefetchConfig {
   uint32_t concurrency = 2;                        // number of prefetch threads
   size_t max_queued = 256;                         // queued tasks; low priorities are dropped first
   size_t max_objects = 16;                         // backend reads per task; 4 to 16
-  int64_t cooldown_ms = 2'000;                     // between equal triggers of one path; 1 to 10,000
+  int64_t cooldown_ms = 2'000;                     // ignore a repeated trigger of a path this long; 1 to 10,000
   uint64_t bytes_per_second = uint64_t{32} << 20;  // limit for reads from the backends
   uint64_t busy_reads_per_second = 20'000;         // prefetching pauses above this read rate; 0 = never
 

@@ -20,11 +20,13 @@
 
 namespace ragfs {
 
-// How the stored epoch pointer relates to this process's last claim.
+// How the stored epoch pointer relates to this process's last claim. A put that timed out may take effect after a later
+// claim. The run ID of a failed attempt is therefore no evidence of data loss. An earlier run ID that the provider had
+// acknowledged is such evidence, because it can reappear only if the provider lost a later write.
 enum class PointerState : uint8_t {
   current,      // it holds the last claim
-  lost,         // evicted, or overwritten by a delayed write of a failed attempt; the epoch is still valid
-  rolled_back,  // it holds an older value, so the provider may have lost invalidations too
+  lost,         // it is missing, damaged, or holds a failed attempt; the epoch is still valid
+  rolled_back,  // it holds an earlier successful claim or an earlier process's; invalidations may be lost too
   foreign,      // another process wrote it after this one started
 };
 
@@ -37,7 +39,8 @@ class EpochClaims {
   void load_last_writer();
   // Returns nullopt if the pointer is missing or damaged. Errors: those of the provider.
   Result<std::optional<EpochPointer>> read_pointer() const;
-  // Returns the marker of the pointer's run if it can be read and allows a warm start.
+  // Returns the marker of the pointer's run if it can be read and is_warm_start() accepts it. `incarnation` is the
+  // provider's current one. A marker written under another incarnation is rejected.
   std::optional<CleanMarker> find_marker(const EpochPointer& pointer, const std::string& incarnation) const;
   void erase_marker(uint64_t run_id) const;
   // Writes the marker of the last claim. Returns false if `state` is of another epoch or too large.
@@ -47,7 +50,9 @@ class EpochClaims {
   // Claims `epoch` under a new run ID. Errors: those of the state directory and the provider; unavailable if the
   // provider's incarnation is no longer `incarnation`.
   Result<void> claim(uint64_t epoch, const std::string& incarnation);
-  Result<void> renew() { return claim(epoch_, incarnation_); }  // the same epoch, under a new run ID
+  // Claims the same epoch under a new run ID, to restore a pointer that is `lost`.
+  Result<void> renew() { return claim(epoch_, incarnation_); }
+  // Gives up the claim after another writer was seen, so that this run writes no clean marker.
   void abandon() { run_id_ = 0; }
   // The predecessor is the run named by the epoch pointer at startup or at a rejoin. From now on, a pointer with its
   // run ID does not count as another writer.
@@ -58,7 +63,7 @@ class EpochClaims {
   // True if the provider has restarted or failed over since the last claim.
   bool provider_replaced() const { return provider_incarnation() != incarnation_; }
   bool has_valid_claim() const { return run_id_ != 0 && !provider_replaced(); }
-  // The run ID of the last claim; 0 if the last attempt failed.
+  // The run ID of the last claim; 0 if the last attempt failed or the claim was abandoned.
   uint64_t run_id() const { return run_id_; }
 
  private:
@@ -79,6 +84,7 @@ class EpochClaims {
   uint64_t run_id_ = 0;
   uint64_t epoch_ = 0;
   std::string incarnation_;
+  // classify() recognizes a failed attempt by a run ID that is in attempted_ but not in confirmed_.
   std::deque<uint64_t> attempted_;  // run IDs of recent attempts
   std::deque<uint64_t> confirmed_;  // run IDs of recent successful attempts
 };

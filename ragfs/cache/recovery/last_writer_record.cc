@@ -112,6 +112,7 @@ Result<void> LastWriterFile::write(uint64_t run_id, std::string_view writer) {
     (void)files.unlinkat(directory->get(), temp.c_str(), 0);
     return std::unexpected(error_from_errno(-negated_errno, file_path));
   };
+  // The rename below keeps the inode and birth time, so read() computes the same location.
   const Result<uint64_t> location = location_of(files, *directory, fd);
   if (!location) return discard(-EIO);
   const std::string text = encode_last_writer({run_id, *location, Clock::system().wall_ns(), std::string(writer)});

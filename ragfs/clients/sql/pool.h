@@ -1,7 +1,8 @@
 // Pool: a bounded set of SQL connections, opened on demand and lent to one caller at a time.
 //
 // A child of fork() opens its own connections. SQLite tracks its file locks in global memory, which would be wrong in a
-// child. fork() therefore waits for the leases of an embedded pool and closes its connections to files first.
+// child. For SQLite (PoolConfig::embedded), fork() therefore waits until all lent connections have been returned, and
+// then closes those that use a database file.
 // Thread-safety: all methods may be called from any thread. A Lease belongs to one thread and must not outlive the
 // pool.
 #pragma once
@@ -36,6 +37,7 @@ class Pool {
   Pool(const Pool&) = delete;
   Pool& operator=(const Pool&) = delete;
 
+  // A lent connection. The destructor returns it to the pool.
   class Lease {
    public:
     Lease(Lease&&) noexcept = default;
@@ -60,7 +62,7 @@ class Pool {
  private:
   static constexpr int64_t kMaxWaitMs = 600'000;  // for a caller without a deadline; longer than a bulk statement
 
-  // Returns nothing if no connection is free by `wait_end`.
+  // Returns nothing if no connection is free by `wait_end`. `deadline` limits the opening of a new connection.
   std::optional<Result<Lease>> take_until(Deadline wait_end, Deadline deadline, bool for_writing);
   bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
   void release(std::unique_ptr<Connection> connection, bool writes);

@@ -16,7 +16,7 @@ namespace ragfs::sql {
 
 struct SqliteOptions {
   std::string path;                 // ":memory:" = a private in-memory database
-  int64_t busy_timeout_ms = 5'000;  // shortens the wait for another writer if it is less than 100
+  int64_t busy_timeout_ms = 5'000;  // one call waits for another writer this long, but at most 100 ms
 };
 
 // Returns the statement that makes a connection in WAL mode sync every commit, or only checkpoints. OFF is not offered,
@@ -31,8 +31,9 @@ std::string absolute_sqlite_path(const std::string& path);
 // Pauses briefly and returns true, unless `busy_end` has passed or the thread was interrupted.
 bool may_retry_busy(Deadline busy_end);
 
-// Repeats `attempt` while it fails with would_block, until `busy_end`. Each attempt must take its own connection from
-// the Pool, because neither an interrupt nor fork() can happen while this thread holds one.
+// Repeats `attempt` while it fails with would_block, until `busy_end`. This is how callers wait longer than 100 ms.
+// Each attempt must take a connection from the Pool and return it. While a thread holds one, fork() is blocked and the
+// thread cannot check for an interrupt (Ctrl-C in Python).
 template <typename Attempt>
 auto retry_while_busy(Deadline busy_end, const Attempt& attempt) {
   while (true) {

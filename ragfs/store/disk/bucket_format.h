@@ -2,6 +2,8 @@
 //
 // Each file format has a magic number, a version and checksums. Decoding rejects any mismatch and never repairs data.
 // Integers are little-endian. See docs/formats.md, "Disk tier". Increment the version when a structure changes.
+// `store` is the random ID of the disk directory (OwnerRecord::store); it identifies files from another directory.
+// `hash` is hash64() of a record's key.
 //
 // Thread-safety: pure functions.
 #pragma once
@@ -151,7 +153,7 @@ struct OwnerRecord {
   Hash128 store;              // random ID, assigned when the directory is first used
   Hash128 incarnation;        // random ID; changes after an unclean shutdown, which may have lost tombstones
   uint64_t start_number = 0;  // number of runs so far; forms the high bits of this run's generations
-  uint64_t boot_hash = 0;     // hash of the kernel's boot ID
+  uint64_t boot_hash = 0;     // hash of the kernel's boot ID; recovery does not use it
   uint32_t clean = 0;         // 1 after a clean shutdown
   uint32_t reserved = 0;
   uint64_t checksum = 0;
