@@ -25,7 +25,7 @@ struct PrivacySpan {
   std::u32string kind;  // the value's name, such as "api_key"; otherwise "credential" or "authorization"
 };
 
-// Whether a value with this name is a secret.
+// Whether a value with this name is a secret. The rules are in privacy_names.cc.
 bool is_sensitive_name(std::u32string_view name);
 
 // Returns disjoint spans in text order. `field` is the name of the field that holds `text`, if known; if that name is

@@ -40,6 +40,7 @@ constexpr std::array<std::u32string_view, 30> kSensitiveNames = {U"ak",
                                                                  U"proxyauthorization"};
 constexpr std::array<std::u32string_view, 6> kVendorPrefixes = {U"anthropic", U"aws",  U"openai",
                                                                 U"root",      U"volc", U"volcengine"};
+// Endings that make any name sensitive, as in "db_password". "_token", "_key" and "_secret" alone are not among them.
 constexpr std::array<std::u32string_view, 20> kSensitiveSuffixes = {
     U"_passwd",         U"_password",       U"_pwd",           U"_access_key",
     U"_access_token",   U"_api_key",        U"_app_secret",    U"_auth_token",
@@ -66,6 +67,12 @@ std::u32string without_separators(std::u32string_view name) {
   return out;
 }
 
+// Declared in privacy_extractor.h. Case is ignored. A name is sensitive in three cases:
+// 1. Without separators, it is in kSensitiveNames: "API-Key".
+// 2. Without separators, it is a vendor prefix followed by such a name: "openaiApiKey".
+// 3. With '-' read as '_', it ends with one of kSensitiveSuffixes: "DB-Password".
+// Case 3 does not use to_snake_case(), so "dbPassword" and "db password" do not match. The lists and rules reproduce
+// upstream's behavior, including these gaps; tests/python/privacy_test.py compares the results.
 bool is_sensitive_name(std::u32string_view name) {
   const std::u32string plain = without_separators(name);
   if (is_known(plain)) return true;

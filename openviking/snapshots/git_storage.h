@@ -32,9 +32,10 @@ class GitStorage {
  public:
   virtual ~GitStorage() = default;
 
-  // Returns the objects in the order of `oids`. Errors: AGFSNotFoundError; those of decode_loose_object().
+  // Returns the objects in the order of `oids`. `max_bytes` limits the uncompressed size of each object.
+  // Errors: AGFSNotFoundError; those of decode_loose_object().
   virtual ClientResult<std::vector<GitObject>> read_objects(std::span<const Oid> oids, uint64_t max_bytes) = 0;
-  // Replaces a damaged copy of an object.
+  // Stores the objects, which may already exist; a damaged copy is replaced. They may not be durable until swap_ref().
   virtual ClientResult<void> write_objects(std::span<const LooseObject> objects) = 0;
   // Returns the IDs that start with `prefix`, which has at least two digits.
   virtual ClientResult<std::vector<Oid>> find_objects(const std::string& prefix) = 0;

@@ -1,6 +1,12 @@
 """Adapts the client from Mooncake's Python wheel to the engine interface, for mooncake_host.py.
 
-In Mooncake, the master is the server that indexes the objects, and a segment is memory that one client contributes.
+The engine interface is defined in include/ragfs/ragfs_engine_v1.h. Mooncake's terms:
+- The master is the server that indexes the objects. A segment is memory that one client contributes to the store.
+- A get takes a short lease on the object, which protects it from eviction and normal removal during the transfer.
+- Offloading copies objects from a segment to the disk of its client (`ssd_dir`). The master queues the objects for it.
+- Unmounting removes a segment or a disk from the store; it does not unmount a file system. RAGFS unmounts the disk
+  when it fails or is drained (ragfs/providers/plugin/offload_disk.h).
+
 Thread safety: all methods may be called from any thread.
 """
 
@@ -20,20 +26,22 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+# The values of ragfs_engine_v1_status.
 OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = \
     range(12)
-PREFERRED = 1
-RESULT_FIELDS = 4
+PREFERRED = 1  # RAGFS_ENGINE_PREFERRED, a bit in Items.flags: evict this value last
+RESULT_FIELDS = 4  # the length of a Result
 
 PINNED_VERSION = "0.3.13"
 MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expire
 RETRY_S = 0.02  # time for the store to evict
-BUSY_S = 0.005
+BUSY_S = 0.005  # between attempts to erase an object that is BUSY
 INCARNATION_RETRY_S = 1.0  # between attempts to read the incarnation from an unreachable store
 MAX_EXPIRING = 100_000
 SPACE_PROBE_BYTES = 1 << 20
 
-# Mooncake's error codes; status.h gives their names. Codes that are missing from STATUS map to INTERNAL.
+# Mooncake's error codes. plugins/mooncake/status.h has the same table with the name of each code, and
+# tests/plugins/mooncake_mapping_test.cc compares the two. Codes that are missing from STATUS map to INTERNAL.
 NOT_FOUND, NO_SPACE, NO_TRANSFER, BAD_PARAMETERS = -704, -200, -800, -600
 HAS_TASK = -708  # the object is being copied, or is queued for offloading
 SSD_UNREADABLE = {-1101, -1102}  # the object is listed, but its SSD copy cannot be read
@@ -64,7 +72,7 @@ class Items(NamedTuple):
     flags: Sequence[int]
 
 
-Result = tuple[int, int, int, int]  # status, size, the store's code, 0
+Result = tuple[int, int, int, int]  # WireResult in plugins/host/wire.h: status, size, Mooncake's code, reserved (0)
 
 
 def flatten(results: Iterable[Result]) -> list[int]:
@@ -89,7 +97,7 @@ def metadata_problem(server: str, client: str) -> str:
 
 def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> str:
     """Returns why this machine cannot use `protocol`, or "" if no problem is found. There is no fallback to tcp."""
-    kind = {"rdma": "infiniband", "ub": "ubcore"}.get(protocol)  # ubshmem is shared memory and needs no UB device
+    kind = {"rdma": "infiniband", "ub": "ubcore"}.get(protocol)  # ub is UnifiedBus; ubshmem needs no device
     if kind is None:
         return ""
     folder = f"{classes}/{kind}"
@@ -154,7 +162,8 @@ class OffloadCandidates:
     """The latest objects that this process has put, which the master may have queued for offloading.
 
     After the disk is unmounted, the master cannot evict a queued object for ten to twenty minutes, and does not tell
-    which ones these are. They can fill the whole segment. So later puts evict the candidates here, oldest first.
+    which ones these are. They can fill the whole segment. So this class records puts until the unmount. Afterwards,
+    each put that brings the segment above MAX_FILL removes recorded objects, oldest first.
     """
 
     MAX_COUNT = 50_000  # the length of the master's queue
@@ -195,10 +204,16 @@ class Store:
     INCARNATION_KEY = "ragfs:life"
 
     def __init__(self, options: dict[str, str], arena: int, arena_bytes: int):
+        """Connects to the store. Raises InvalidOptions or Unreachable.
+
+        `options` come from the configuration section `mooncake` (see mooncake_engine() in engine_configs.cc).
+        `arena` is the address of the memory that is shared with RAGFS. All values and buffers of requests are in it.
+        """
         take = options.pop
         protocol, device = take("protocol", "tcp"), take("device", "")
-        self.pin = take("pin", "soft")
+        self.pin = take("pin", "soft")  # for PREFERRED values: none, soft (evicted last) or hard (never evicted)
         self.ssd_dir = take("ssd_dir", "")
+        # True if an erased object can reappear, because some client of the store offloads to a disk.
         self.may_resurrect = take("may_resurrect", "0") == "1" or self.ssd_dir != ""
         master = take("master", "127.0.0.1:50051")
         segment_bytes, buffer_bytes = int(take("segment_bytes", "0")), int(take("buffer_bytes", "0"))
@@ -291,6 +306,7 @@ class Store:
         return config
 
     def check_connection(self, codes: list[int]) -> list[int]:
+        """Returns `codes`. If one of them shows a lost connection, incarnation() reads the ID again."""
         if not DISCONNECTED.isdisjoint(codes):
             self.incarnation_stale = True
         return codes
@@ -331,7 +347,7 @@ class Store:
 
     def get(self, items: Items) -> list[int]:
         codes = self.get_codes(items.keys, items.addresses, items.capacities)
-        if min(codes) > 0:
+        if min(codes) > 0:  # fast path: all keys hit. OK is 0, so it also serves as the last two fields of a Result.
             results = [OK] * (RESULT_FIELDS * len(codes))
             results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
             return results
@@ -378,6 +394,10 @@ class Store:
         return out
 
     def put(self, items: Items, deadline: float) -> list[int]:
+        """Stores the items in two batches, because pinning is a setting of the whole batch.
+
+        Items that fail with a transient error get up to three attempts. `deadline` is a time.monotonic() value.
+        """
         self.expiry.cancel(items.keys, deadline)
         if self.candidates:
             self.force_remove(self.candidates.record_put(items.keys, items.sizes))
@@ -387,7 +407,8 @@ class Store:
             config = self.preferred_config if preferred else self.default_config
             for attempt in range(1, 4):
                 self.upsert(items, pending, config, codes)
-                # Waiting does not help: if a member has unmounted its disk, the object stays queued for ten minutes.
+                # An object that is queued for offloading cannot be overwritten, so remove it first. Waiting does not
+                # help: if the client that holds it has unmounted its disk, it stays queued for ten minutes or more.
                 queued = [i for i in pending if codes[i] == HAS_TASK]
                 self.force_remove([items.keys[i] for i in queued])
                 self.upsert(items, queued, config, codes)
@@ -414,6 +435,7 @@ class Store:
 
     @staticmethod
     def put_status(code: int) -> int:
+        """Maps the error of any call other than a get. The engine interface allows MISS only for a get."""
         status = STATUS.get(code, INTERNAL)
         return UNAVAILABLE if status == MISS else status
 

@@ -28,7 +28,7 @@ class LogWriter {
     uint32_t mode = 0600;        // permissions of a new file
     std::string pattern = "%v";  // an spdlog pattern; times are in UTC
     LogLevel level = LogLevel::info;
-    // If not 0, lines stay in memory until flush(), and lines that exceed this size are dropped. Not fork-safe.
+    // If not 0, lines stay in a buffer of this size until flush(). A line that does not fit is dropped. Not fork-safe.
     size_t buffer_bytes = 0;
   };
 

@@ -34,6 +34,8 @@ uint64_t slash_mask(const char* pos) noexcept {
   uint64_t word = 0;
   std::memcpy(&word, pos, sizeof word);
   const uint64_t zero_where_slash = word ^ 0x2f2f2f2f2f2f2f2f;  // 0x2f is '/'
+  // Adding 0x7f to a byte's low seven bits sets its high bit unless they are all zero, and never carries into the next
+  // byte. After the two ORs, only a zero byte differs from 0xff: it is 0x7f.
   return ~(((zero_where_slash & kSevenBits) + kSevenBits) | zero_where_slash | kSevenBits);
 }
 static_assert(std::endian::native == std::endian::little, "slash_mask() assumes little-endian byte order");
@@ -67,6 +69,7 @@ std::string_view PathView::name() const noexcept {
   constexpr size_t kWordBytes = sizeof(uint64_t);
   for (size_t from_end = kWordBytes; from_end <= 2 * kWordBytes && from_end <= text_.size(); from_end += kWordBytes) {
     const uint64_t slashes = slash_mask(text_.data() + text_.size() - from_end);
+    // The mask has 8 leading zero bits for each byte after the word's last slash.
     if (slashes != 0) return text_.substr(text_.size() - from_end + kWordBytes - std::countl_zero(slashes) / 8);
   }
   const auto* slash = static_cast<const char*>(::memrchr(text_.data(), '/', text_.size()));

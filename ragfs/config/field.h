@@ -58,6 +58,7 @@ struct Field {
 
   const void* member_of(const void* owner) const { return address(const_cast<void*>(owner)); }
 
+  // Setters for chaining on a temporary: field("port", &ExampleSection::port).help("TCP port.").range(1, 65535).
   Field&& help(std::string text) && { return description = std::move(text), std::move(*this); }
   Field&& range(double low, double high) && { return min = low, max = high, std::move(*this); }
   Field&& range(double low, double high, std::string in_unit) && {

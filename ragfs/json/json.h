@@ -1,6 +1,7 @@
 // JSON output with nlohmann-json, for text that may not be valid UTF-8.
 //
-// nlohmann/json.hpp is slow to compile, so this header only declares Json. Include it in the .cc files that need it.
+// nlohmann/json.hpp is slow to compile, so this header only declares Json. A .cc file that needs the definition must
+// include nlohmann/json.hpp itself.
 // Thread-safety: pure functions; a JsonArrayBuffer is not synchronized.
 #pragma once
 
@@ -21,7 +22,8 @@ std::string dump(const Json& json, int indent = -1);
 // Returns `value` as an integer if it is a whole number, so that it is printed without ".0".
 Json json_number(double value);
 
-// Sets `key` to `bytes`. If they are not valid UTF-8, also sets `key`_b64 to the exact bytes in base64.
+// Sets `key` to `bytes`. If they are not valid UTF-8, also sets `key`_b64 to the exact bytes in base64. Use it
+// for file names, paths and other text that a client must be able to restore exactly.
 void add_name(Json& object, const std::string& key, std::string_view bytes);
 // Returns a new object whose first field is `key`, set with add_name().
 Json json_with_name(const std::string& key, std::string_view bytes);

@@ -10,15 +10,18 @@
 
 namespace ragfs {
 
-// The secrets that the section refers to by environment variable or file.
+// The values of the secrets. The section only names the environment variables or files that hold them.
 struct YuanrongSecrets {
   std::string token;
   std::string secret_key;
 };
 
-// Errors: config, naming the plugin or host file that is not installed.
+// Also creates the SDK's log directory.
+// Errors: config if the plugin or host is not installed, or if `environment` is set with `isolation: in_process`.
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
-// The mount point of `ssd_dir` is recorded in `state_dir`, unless that is empty.
+// Writes no file. `state_dir` is only copied to the result: the provider later records the mount point of `ssd_dir`
+// there, to detect after a restart that the disk is no longer mounted (MountCheck). "" keeps that record in memory.
+// Errors: as for yuanrong_engine().
 Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, const std::string& state_dir = {});
 
 // Selects the interpreter for the script `host`, which uses the client from Mooncake's wheel. In order of preference:

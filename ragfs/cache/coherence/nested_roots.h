@@ -1,5 +1,6 @@
 // NestedRoots: tracks the mounts whose root is a subdirectory of a shared backend identity, and detects when such a
-// root is moved.
+// root is moved. For example, local mounts of /data and /data/a share the identity of /data. The second mount is
+// nested, and its prefix is "/a". All paths here are relative to the identity's root.
 //
 // A nested mount builds its cache keys from the identity and the path of its root. Renaming or removing that root, or
 // an ancestor, makes these keys wrong permanently, because the mount keeps using the directory that it opened. The

@@ -48,6 +48,7 @@ Result<std::shared_ptr<NodePool>> SingleRouter::redirected(NodePool& from, const
 }
 
 void SingleRouter::suspect_topology_change(NodePool& pool) {
+  // The pool's next request locates the server again. In Sentinel mode, this finds the new primary.
   pool.drop_connections("the server is no longer a primary");
 }
 
@@ -103,6 +104,7 @@ Result<std::vector<Endpoint>> SingleRouter::locate_replicas(Deadline deadline) {
   } else {
     auto replies = primary_->run(encode_command({"INFO", "replication"}), 1, deadline, /*repeatable=*/true);
     if (!replies) return std::unexpected(replies.error());
+    // INFO lists the replicas as slave0, slave1 and so on. Only the first 16 are considered.
     for (int i = 0; i < 16; ++i) {
       // A replica's line looks like "ip=127.0.0.1,port=6380,state=online".
       const std::string_view line = info_field(replies->front().text.view(), fmt::format("slave{}", i));

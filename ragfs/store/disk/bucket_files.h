@@ -5,8 +5,8 @@
 // - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
 //   the first to be deleted when space is needed.
 // - A stray bucket may still have files although it is not in the index, because reading or deleting it failed. A later
-//   run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays. A purge fails
-//   until they are deleted.
+//   run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays.
+//   DiskTier::purge(), which must remove keys physically, fails until the strays are deleted.
 //
 // Thread-safety: all methods may be called from any thread. No lock is held across a system call.
 #pragma once
@@ -39,7 +39,8 @@ class BucketFiles {
   // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if any of them may remain.
   void remove(uint32_t id);
 
-  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name.
+  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name. A later run
+  // could then recover the bucket, so the caller must call add_stray() or stop using the directory.
   bool quarantine(uint32_t id, std::string_view reason);
   void add_quarantined(std::string name, uint64_t bytes);  // registers an existing `*.bad` file
   // Tries to delete one quarantined file. Returns false if there is none, or if it remains for a later attempt.

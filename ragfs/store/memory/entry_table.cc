@@ -8,10 +8,12 @@ namespace ragfs {
 
 namespace {
 
-// Memory is committed in steps proportional to the table's size. Tables of at least this size use huge pages.
+// Tables of at least this size use huge pages. Smaller ones use small pages, which waste less memory.
 constexpr size_t kMinHugePageTableBytes = 4 * kHugePageBytes;
 
-// Grows `committed` so that at least `needed` bytes of the range are usable.
+// Grows `committed` so that at least `needed` bytes of the range are usable. Returns false if the range is exhausted or
+// the commit fails. Takes one step, which is enough because callers add one bucket at a time. The step is at most 1/16
+// of the committed size but at least a page. With huge pages, it extends to the next huge page boundary instead.
 bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
   if (needed <= committed) return true;
   size_t step = std::max(std::bit_floor(committed / 16), kPageBytes);
@@ -39,7 +41,8 @@ Result<EntryTable> EntryTable::create(size_t max_entries) {
   }
   table.buckets_ = reinterpret_cast<Bucket*>(table.range_.base());
   table.overflow_ = reinterpret_cast<Bucket*>(table.overflow_range_.base());
-  // A lock-free lookup may follow the link of a bucket that is being reused, so the first pages are always committed.
+  // Commit the first page of both ranges; bucket 0 is in use from the start. Pages stay committed until the table is
+  // destroyed, so a lock-free lookup can safely follow a stale link to an overflow bucket that was freed or reused.
   if (!commit_to(table.range_, table.committed_, sizeof(Bucket)) ||
       !commit_to(table.overflow_range_, table.overflow_committed_, sizeof(Bucket))) {
     return fail(ErrorCode::full, "out of memory for a shard's index");
