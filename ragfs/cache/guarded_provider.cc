@@ -194,6 +194,7 @@ void GuardedProvider::count_failure() {
     successes_at_window_start_ = successes;
   }
   ++failures_;
+  // `successes` was read before the lock, so another thread may have started the window with a higher value.
   const uint64_t window_calls = failures_ + (successes - std::min(successes, successes_at_window_start_));
   if (failures_ < config_.failures_to_open || failures_ * kMinFailureShareOneIn < window_calls) return;
   opened_.fetch_add(1, std::memory_order_relaxed);
@@ -216,6 +217,7 @@ R GuardedProvider::guarded_call(LatencyHistogram& latencies, Deadline deadline, 
 }
 
 GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
+  // Fast path: a successful in-process get skips the call counter, which all threads share.
   if (in_process_ && state_.load(std::memory_order_relaxed) == BreakerState::closed) {
     const LatencyTimer timer(timed(gets_));
     GetResult result = provider_->get(key, Deadline::never());

@@ -63,6 +63,7 @@ class GuardedProvider {
 
   std::string_view name() const { return provider_->name(); }
   const ProviderCapabilities& capabilities() const { return capabilities_; }
+  // True if an erased or overwritten value can reappear without a change of incarnation.
   bool may_resurrect() const { return capabilities_.may_resurrect || provider_->is_behind_proxy(); }
   std::string incarnation() const { return provider_->incarnation(); }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
@@ -79,6 +80,7 @@ class GuardedProvider {
   void watch_reconnect(std::function<void()> on_reconnect) { on_reconnect_ = std::move(on_reconnect); }
   // Makes all calls fail with would_block. Takes no lock, so a child of fork() may call it.
   void detach() noexcept { state_.store(BreakerState::detached, std::memory_order_release); }
+  // Ends the detached state and closes the breaker. Responses are expected to come from `incarnation`.
   void attach(const std::string& incarnation);
 
   // As in CacheProvider. Each call ends by the caller's deadline or after operation_timeout_ms, whichever is earlier.
@@ -103,6 +105,8 @@ class GuardedProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline);
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline);
+  // These two scan the provider. They take no slot, and they run even if the breaker is open, but not while it is
+  // detached. erase_if() is for sweeps and has no deadline.
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate);
   // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
@@ -124,6 +128,7 @@ class GuardedProvider {
   template <typename R, typename Item, typename Call>
   std::vector<R> in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
                             const Call& call);
+  // Runs health() if the breaker is open and its pause has ended. Returns true if the breaker is closed afterwards.
   bool probe_if_due();
   // These update the counters and the breaker. A batch counts as one call.
   template <typename T>

@@ -41,10 +41,13 @@ PathLocks::State& PathLocks::state() {
   Result<PathLockTable::Held> drained;
   if (!config_.make_store) {
     // Until the state is published, hold() locks only the queue. Such mutations must end before the first lease.
+    // Locking the whole tree waits for them, and `drained` blocks new ones until this function returns. This function
+    // cannot report an error, so if acquire() fails, the state is published without waiting.
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }
   auto created = std::make_unique<State>(config_, in_child_);
+  // If another thread has published its state first, `created` is discarded.
   return state_.compare_exchange_strong(current, created.get()) ? *created.release() : *current;
 }
 
@@ -75,11 +78,13 @@ FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, Path
   if (!removal) return std::unexpected(std::move(removal.error()));
   if (recursive) return tree.remove_all(ctx, path);
   FlaggedResult<void> removed = tree.remove(ctx, path);
+  // A directory that contains only lock files counts as empty: delete those files and try again.
   if (removed || removed.error().code != ErrorCode::directory_not_empty || !removal->remove_lock_files()) {
     return removed;
   }
   removed = tree.remove(ctx, path);
-  // An implicit directory disappears with its last file.
+  // In a backend such as S3, a directory may exist only as the prefix of its files. Deleting the lock files has then
+  // already removed it.
   if (!removed && removed.error().code == ErrorCode::not_found) return {};
   return removed;
 }

@@ -52,13 +52,18 @@ class PathLocks {
   // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the
   // LeaseStore.
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
+  // Used instead of hold() for a mutation under a lease: checks that the lease is valid and covers `requests`.
+  // Errors: as LeaseManager::check_covers().
   Result<void> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
   FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive);
-  // The result must exist while a locked path is removed or renamed. Errors: as FileLeaseStore::begin_removal().
+  // Call this before removing or renaming a locked path, and keep the result until that operation ends. A directory may
+  // contain lock files of this process. The result keeps their locks valid, and suspends their renewal, which could
+  // recreate them. It does nothing unless the provider is `filesystem`. Errors: as FileLeaseStore::begin_removal().
   Result<FileLeaseStore::Removal> begin_removal(PathView path);
 
+  // Permanently stops the thread that renews the tokens in the store. Leases stay held.
   void stop_renewal();
   // Releases all leases. No Guard may exist, and no other thread may use this object.
   void shut_down();

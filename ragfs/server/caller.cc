@@ -62,7 +62,7 @@ Result<Caller> parse_attributes(std::span<const std::string_view> words) {
   std::optional<std::string_view> scopes;
   for (std::string_view word : words) {
     if (word == "read-only") word = "scopes=read";
-    const std::string_view key = word.substr(0, word.find('=') + 1);
+    const std::string_view key = word.substr(0, word.find('=') + 1);  // includes the '='; empty if there is none
     auto* const value = key == "account=" ? &account : key == "root=" ? &root : key == "scopes=" ? &scopes : nullptr;
     if (value == nullptr) return bad_entry("unknown attribute; use account=NAME, root=/PATH, scopes=LIST or read-only");
     if (*value) return bad_entry(fmt::format("{} is given twice", key == "scopes=" ? "scopes= or read-only" : key));
@@ -80,6 +80,7 @@ Result<Caller> parse_attributes(std::span<const std::string_view> words) {
     caller.root = std::move(*path);
   }
   const bool confined = !caller.root.view().is_root();
+  // By default, only a token that is confined to a subtree may write.
   const auto granted = parse_scopes(scopes.value_or(confined ? "read,write" : "read"));
   if (!granted) return std::unexpected(granted.error());
   caller.scopes = *granted;

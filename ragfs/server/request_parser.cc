@@ -33,7 +33,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   explicit Beast(const RequestLimits& limits) : limits_(limits) {
     header_limit(limits.header_bytes);
     body_limit(limits.body_bytes);
-    eager(true);
+    eager(true);  // put() continues into the body instead of returning after the header
   }
 
   HttpRequest request;
@@ -50,6 +50,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     request.method.assign(method.data(), method.size());
     request.target.assign(target.data(), target.size());
     request.headers.reserve(8);
+    // Beast encodes the version as 10 * major + minor.
     if (version < 10 || version > 11) reject(ec, 400, "only HTTP/1.0 and HTTP/1.1 are supported");
     request.http11 = version == 11;
   }

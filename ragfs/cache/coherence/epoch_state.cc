@@ -6,7 +6,7 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kFirstBypassedEpoch = 2;
+constexpr uint64_t kFirstBypassedEpoch = 2;  // even, so not active
 
 }  // namespace
 
@@ -24,6 +24,8 @@ void EpochState::renew() {
     leave();
     const uint64_t count = leave_count();
     const uint64_t next = source_->next_epoch();
+    // 0 means that the next epoch needs I/O; the source then calls begin() later. If begin() fails, another thread has
+    // called leave() meanwhile, and the cache stays bypassed until the begin() that follows that call.
     if (next != 0) (void)begin(next, count, tiers_.provider().incarnation());
     return;
   }
@@ -45,6 +47,7 @@ void EpochState::leave() {
     // Each bypassed period has its own number, so that flights and negative entries do not outlive it.
     switch_to(kFirstBypassedEpoch + 2 * count);
   }
+  // Only frees memory, because validation rejects the old entries. It scans the near cache, so it runs unlocked.
   tiers_.clear_near();
 }
 
@@ -52,6 +55,7 @@ bool EpochState::begin(uint64_t epoch, uint64_t leave_count, const std::string& 
   MutexLock lock(mutex_);
   if (leave_count_.load(std::memory_order_seq_cst) != leave_count || in_child()) return false;
   counters_.add(CacheCounter::new_epoch);
+  // Switch first, so that the tiers accept calls only while the epoch is active. leave() uses the reverse order.
   switch_to(epoch);
   tiers_.attach(incarnation);
   return true;
@@ -66,7 +70,7 @@ void EpochState::leave_in_child() noexcept {
 
 // Drops only the records that predate the switch: fills and mutations of the new epoch may already be running.
 void EpochState::switch_to(uint64_t next) {
-  const uint64_t through = table_.clock();
+  const uint64_t through = table_.clock();  // the last sequence number issued before the switch
   epoch_.store(next, std::memory_order_seq_cst);
   RAGFS_PAUSE_POINT("epoch.before_reset");
   table_.reset(through, next);

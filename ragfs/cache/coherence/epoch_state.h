@@ -30,9 +30,10 @@ class EpochState {
   uint64_t current() const { return epoch_.load(std::memory_order_acquire); }
   bool is_bypassed() const { return !is_active(current()); }
 
-  // Invalidates every entry. The cache is bypassed until the EpochSource supplies the next epoch.
+  // Invalidates every entry. With an EpochSource, the cache is bypassed until the source supplies the next epoch, which
+  // may be after this call returns. Without a source, a random epoch begins immediately.
   void renew();
-  // Stops serving and storing entries.
+  // Stops serving and storing entries until begin().
   void leave();
   uint64_t leave_count() const { return leave_count_.load(std::memory_order_seq_cst); }
   // Activates `epoch` for this incarnation of the provider. Does nothing and returns false if leave() was called after
@@ -44,6 +45,7 @@ class EpochState {
   bool in_child() const { return in_child_.load(std::memory_order_relaxed); }
 
  private:
+  // Makes `next` current, and drops the records and negative entries of the previous epoch.
   void switch_to(uint64_t next) RAGFS_REQUIRES(mutex_);
 
   EpochSource* const source_;

@@ -58,7 +58,7 @@ std::string encode_key_part(std::string_view part) {
   const Hash128 hash = hash128(part);
   std::array<char, 32> hex{};
   put_hex(hex.data(), hash);
-  return "h_" + std::string(hex.data(), 22);
+  return "h_" + std::string(hex.data(), 22);  // kMaxPlainPart characters in total
 }
 
 size_t scope_length(PathView path) {

@@ -16,7 +16,8 @@ namespace ragfs {
 
 class SequentialReads {
  public:
-  // Records a read. Returns the previous name in this directory, or "" if it is unknown or the same.
+  // Records a read of the file `name`; `directory` is a hash of its parent's path. Returns the name of the file that
+  // was last read in this directory, or "" if it is unknown or the same.
   std::string record(uint64_t directory, std::string_view name) {
     Stripe& stripe = stripes_[directory % kStripes];
     MutexLock lock(stripe.mutex);

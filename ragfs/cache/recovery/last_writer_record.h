@@ -43,6 +43,7 @@ class LastWriterFile {
 
   // True if the last write() succeeded and require_rewrite() has not been called since.
   bool is_current() const { return current_; }
+  // Makes RecoveryManager write the record again before the next mutation, which invalidates the clean marker.
   void require_rewrite() { current_ = false; }
 
  private:

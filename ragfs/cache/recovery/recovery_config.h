@@ -13,7 +13,7 @@ namespace ragfs {
 struct RecoveryConfig {
   std::string name_space = "openviking";
   std::string state_dir;  // holds the last-writer record; if empty, there are no warm starts
-  std::string lock_dir;   // a directory that all processes on this machine can lock; if empty, only state_dir is locked
+  std::string lock_dir;   // machine-wide directory for writer locks (writer_locks.h); if empty, only state_dir is used
   bool off = false;       // bypass the cache, but still take locks and update the last-writer record
 
   bool persistent_entries = true;    // the provider's entries survive a restart of this process

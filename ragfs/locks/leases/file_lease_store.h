@@ -115,8 +115,10 @@ class FileLeaseStore final : public LeaseStore {
   // The following require an Exclusive for `file`.
   // Writes a token with the current time. Returns false if the lock is lost.
   Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
-  // Recreates a displaced file if its directory exists again. Returns false if another owner has created the file.
+  // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
+  // Returns false if another owner has created the file.
   Result<bool> restore(File& file, const LockToken& token);
+  // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
   // Marks the file as invalid and erases it from files_.
   void forget(File& file);

@@ -3,6 +3,7 @@
 //
 // Each lock is a token (lock_token.h) in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is
 // not renewed within the expiry is stale, and any process may remove it. No method waits for a lock.
+// Exception: FileLeaseStore creates no token for a path that no other process can reach.
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
@@ -23,8 +24,9 @@ class LeaseStore {
 
   virtual ~LeaseStore() = default;
 
-  // Called before acquire(): returns a conflict that is visible without creating a token. Also updates the lock_path of
-  // a lease's requests, which may depend on the state of the storage. Errors: as acquire().
+  // Called before acquire(): returns a conflict that is visible without creating a token.
+  // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
+  // locked path is currently a directory (lock_names.h). Errors: as acquire().
   virtual Result<std::optional<LockConflict>> probe(Requests& /*requests*/, const std::string& /*owner*/) {
     return std::nullopt;
   }
@@ -33,8 +35,9 @@ class LeaseStore {
   virtual Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) = 0;
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
   virtual void release(const Requests& requests, const std::string& owner) = 0;
-  // Whether an exact lock of `path` would conflict with a token.
+  // Whether a lock of `path` alone, without its subtree, would conflict with a token.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
+  // The number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
 
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
@@ -49,14 +52,17 @@ class LeaseStore {
 
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lease. They are renewed
   // until another process adopts them; holds() is false afterwards.
-  // Returns true if every lock is represented by a token, which then excludes the other owners in this process too.
+  // Returns true if every lock has a token and all tokens were renewed. The tokens alone then exclude all other owners,
+  // so LeaseManager removes the locks from its in-memory table. After false, the tokens are parked too, but
+  // LeaseManager keeps the locks in its table.
   virtual bool park(const Requests& requests, const std::string& owner) = 0;
   // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().
   virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
   // Stops renewing parked tokens without removing them.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
-  // missing or already adopted. Errors: as acquire(); invalid_argument if the handoff claims more than its tokens lock.
+  // missing or already adopted. Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
+  // tokens do not provide, such as a tree lock where the token is for an exact lock.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
 };
 

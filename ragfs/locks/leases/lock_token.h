@@ -13,7 +13,7 @@ namespace ragfs {
 struct LockToken {
   std::string owner;    // the owner ID; after an adoption it is followed by adopter_suffix()
   int64_t time_ns = 0;  // wall clock of the last renewal
-  bool tree = false;
+  bool tree = false;    // true: locks the path and its subtree; false: an exact lock of the path alone
 
   // The owner ID without the adopter's suffix.
   std::string_view owner_id() const { return std::string_view(owner).substr(0, owner.find('~')); }

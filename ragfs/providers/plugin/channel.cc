@@ -24,7 +24,7 @@ void EngineIncarnation::observe(uint64_t hash) {
 void EngineIncarnation::host_exited() {
   {
     const MutexLock lock(mutex_);
-    salt_ = random_u64() | 1;
+    salt_ = random_u64() | 1;  // never 0, which means that no host has exited
     seen_.clear();  // the next host may report the same hash
     current_.store(0, std::memory_order_release);
     ++changes_;

@@ -66,8 +66,9 @@ class EngineIncarnation {
   void observe(uint64_t hash);
   // Starts a new incarnation, because the outcome of the host's pending requests is unknown.
   void host_exited();
+  // The value of CacheProvider::incarnation(); "" until the first hash is observed or a host exits.
   std::string text() const;
-  uint64_t changes() const;
+  uint64_t changes() const;  // number of incarnation changes, for metrics
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
 
  private:

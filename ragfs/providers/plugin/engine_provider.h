@@ -22,7 +22,7 @@
 
 namespace ragfs::engine {
 
-class OffloadDisk;
+class OffloadDisk;  // manages the directory to which Mooncake offloads objects (offload_disk.h)
 
 class EngineProvider final : public CacheProvider {
  public:
@@ -57,16 +57,20 @@ class EngineProvider final : public CacheProvider {
   // The distinct keys of one call.
   struct Batch;
   EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk);
+  // The key in the engine: `key` preceded by EngineConfig::key_prefix, if that is set.
   std::string stored_key(const CacheKey& key) const;
   // Errors: invalid_argument, too_large.
   Result<void> check(const CacheKey& key, const ValueParts* value) const;
   // Errors: config if the engine's maximum value size is too small for a cache.
   Result<void> set_capabilities();
+  // These two read and update size_hints_.
   uint64_t expected_bytes(uint64_t key_hash) const;
   void record_size(uint64_t key_hash, uint64_t size);
-  // Gets the items at the indexes in `pending`, and retries those whose buffer was too small.
+  // Gets the items at the indexes in `pending`, and retries those whose buffer was too small. Returns the engine's
+  // last error message, as Channel::call() does.
   Result<std::string> fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline);
-  // Sends the puts or erases of `batch`. out[i] receives the result of item indexes[i], unless that is kNotSent.
+  // Sends the puts or erases of `batch`. out[i] receives the result of the batch's item indexes[i]. It is left
+  // unchanged if indexes[i] is kNotSent, which marks a key or value that check() rejected.
   void write_batch(Op op, Batch& batch, std::span<const size_t> indexes, std::span<Result<void>> out,
                    Deadline deadline);
   Error error_of(const ChannelItem& item, std::string_view message) const;
