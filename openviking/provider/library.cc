@@ -1,4 +1,7 @@
 // libragfs_openviking.so: exposes the RAGFS cache providers through OpenViking's provider interface (provider_api.h).
+//
+// Each function in kApi converts its C arguments, calls a Commands object (commands.h) and copies the result into
+// memory that OpenViking allocates (HostMemory).
 #include <fmt/format.h>
 
 #include <atomic>
@@ -14,7 +17,7 @@
 namespace ragfs::openviking {
 namespace {
 
-// The handle that OpenViking (the host) holds. A child of fork() leaks the inherited commands and opens its own.
+// The handle that OpenViking (the host) holds. A child of fork() leaks the inherited Commands and opens its own.
 class Provider {
  public:
   Provider(const HostMemory& host_memory, std::string_view parameters, std::unique_ptr<Commands> commands)
@@ -138,6 +141,7 @@ int32_t get(void* provider, Slice key, OptionalBuffer* out, Buffer* error) {
 }
 
 int32_t set(void* provider, Slice key, Slice value, SetOptions options, uint8_t* not_met, Buffer* error) {
+  // "Never expires" is a negative value in SetOptions but 0 in SetRule, so an expiration of 0 ms becomes 1 ms.
   const SetRule rule = {.ttl_ms = options.expiration_ms < 0 ? 0 : std::max<int64_t>(options.expiration_ms, 1),
                         .condition = static_cast<Condition>(options.condition),
                         .keep_ttl = options.keep_ttl != 0};
@@ -283,6 +287,7 @@ int32_t execute_script(void* provider, Slice /*id*/, Slice source, const Slice* 
       [&](const HostMemory& memory, const RespValue& reply) { return memory.copy_out(reply, *out); });
 }
 
+// In the order of the fields of ProviderApi. The final {} sets its reserved slots to nullptr.
 constexpr ProviderApi kApi = {kAbiVersion,
                               sizeof(ProviderApi),
                               create,

@@ -21,7 +21,8 @@ struct DiffRequest {
   uint64_t max_output_bytes = 20 << 20;
 };
 
-// Returns "" if the texts are equal. Errors: AGFSResourceExhaustedError (max_output_bytes); RuntimeError.
+// Returns "" if the texts are equal. Errors: AGFSResourceExhaustedError (max_output_bytes); RuntimeError
+// if libgit2, which compares the lines, fails.
 ClientResult<std::string> unified_diff(const DiffRequest& request);
 
 }  // namespace ragfs::openviking

@@ -43,6 +43,7 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       filled_keys_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>()
                                                                                 : nullptr),
       enabled_(config.enabled) {
+  // The clean marker lists only identities with this flag (BackendRegistry::save()).
   if (config.enabled && cacheable_) identity_->cached.store(true);
 }
 

@@ -46,7 +46,8 @@ class MountState {
   const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
   const MountPolicy& policy() const { return policy_; }
   bool is_shared() const { return identity_->use.shared; }  // other processes write the backend too
-  // False if the backend has no identity or ignores case.
+  // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
+  // mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
 
   void set_enabled(bool enabled) { enabled_.store(enabled); }

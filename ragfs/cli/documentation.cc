@@ -53,8 +53,10 @@ std::string escape_roff(std::string_view text) {
   return out;
 }
 
+// Example text indents its command lines by two spaces.
 bool is_code_line(const std::string& line) { return line.starts_with("  "); }
 
+// Here and in cli_man_page(), the command with an empty name is the program itself, which has the global options.
 std::string cli_markdown() {
   std::string out = "## Exit codes\n\n| code | name | meaning |\n|---|---|---|\n";
   for (const ExitCodeRow& row : kExitCodeRows) {

@@ -50,11 +50,13 @@ struct WalkRules {
 // Returns false to end the walk successfully. An error ends the walk with that error.
 using WalkVisitor = std::function<Result<bool>(const WalkItem&)>;
 
-// Returns whether a walk continues after `error` at `path`, and if so passes `path` to `sink`, which may be empty.
+// Returns true if a walk continues after `error` at `path`, which requires that the error is permission_denied and that
+// `sink` is set. In that case, passes `path` to `sink`.
 bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error);
 
-// Visits all descendants of `root` in pre-order, except internal names. A subdirectory that is removed after its parent
-// was listed counts as empty, and so does one that `on_unreadable` reports. Any other listing error ends the walk.
+// Visits all descendants of `root` in pre-order, except internal files such as lock files (is_internal_name()). A
+// subdirectory that is removed after its parent was listed counts as empty, and so does one that is reported to
+// `on_unreadable`. Any other listing error ends the walk.
 // Errors: those of the source and the visitor; timeout.
 Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
                   const WalkVisitor& visit);

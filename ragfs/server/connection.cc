@@ -180,7 +180,6 @@ Connection::Awaitable<bool> Connection::read_header() {
   }
 }
 
-// Accounts for the part of the body that has arrived. Returns the rejection, if any.
 std::optional<HttpResponse> Connection::charge_body(const Admission& admission) {
   const HttpRequest& request = parser_->request();
   received_bytes_ = request.body.size();
@@ -190,7 +189,6 @@ std::optional<HttpResponse> Connection::charge_body(const Admission& admission) 
   return out_of_body_memory();
 }
 
-// Frees the request's body, and accounts for a large response instead. Only read-only routes have large responses.
 void Connection::replace_body_charge(HttpResponse& response) {
   std::string().swap(parser_->request().body);
   services_.connections.set_body_bytes(*entry_, 0);
@@ -410,7 +408,6 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
   co_return complete;
 }
 
-// Discards input before closing. Unread input would cause a TCP reset, and the client could lose the response.
 Connection::Awaitable<void> Connection::linger() {
   if (closed_) co_return;
   enter(Phase::lingering, kLingerMs);

@@ -3,9 +3,13 @@
 // It reads a request, runs its handler (on a worker if the handler may block) and sends the response. The next part of
 // a streamed response is produced only after the previous part has been sent. A slow client therefore occupies its
 // connection and one part, but never a worker. Every wait for the client has a deadline, which Loop enforces.
-// A Loop is an event loop thread that calls check() periodically. ConnectionTable limits the connections and the memory
-// of all message bodies, and evicts waiting connections at a limit. `entry_` is this connection's state in it. An
-// Admission is the result of routing and authorizing a request. A scan is a request that reads a whole tree or file.
+//
+// - A Loop is an event loop thread that calls check() periodically.
+// - ConnectionTable limits the connections and the memory of all message bodies, and evicts waiting connections at a
+//   limit. `entry_` is this connection's state in it. To "charge" a body is to count its size towards the memory limit.
+// - An Admission is the result of routing and authorizing a request.
+// - A scan is a request that reads a whole tree or file.
+//
 // Thread-safety: not synchronized; used only on the thread of its Loop.
 #pragma once
 
@@ -41,6 +45,8 @@ class Connection {
   void close();
 
  private:
+  // The event that the connection waits for. `idle`: the first byte of a request. `work`: a worker, with no deadline.
+  // `lingering`: the end of the client's input; see linger().
   enum class Phase : uint8_t { handshake, idle, header, body, work, sending, lingering };
   template <typename T>
   using Awaitable = boost::asio::awaitable<T>;
@@ -55,10 +61,14 @@ class Connection {
   // Runs `job` on a worker and resumes on the loop. Returns false if the queue is full. A `continuation`, which
   // produces the next part of a response, is exempt from the queue limit.
   Awaitable<bool> on_worker(std::function<void()> job, bool continuation);
+  // Runs the handler: on the loop if the route or its fast path does not block, otherwise on a worker.
   Awaitable<HttpResponse> execute(Admission& admission);
+  // These return false if the output is incomplete. send_source() sends the parts of a streamed response.
   Awaitable<bool> send(HttpResponse& response, bool keep_alive);
   Awaitable<bool> send_source(BodySource& source, bool chunked);
   Awaitable<bool> write_all(std::string_view first, std::string_view second);
+  // Shuts down the sending side, then discards input until the client closes or a time or byte limit is reached.
+  // Closing a socket with unread input causes a TCP reset, and the client could then lose the response.
   Awaitable<void> linger();
   std::string format_header(const HttpResponse& response, bool keep_alive) const;
   // Starts a phase. A negative `timeout_ms` means no deadline.
@@ -68,7 +78,11 @@ class Connection {
   // one second. At zero, the connection is closed.
   void begin_transfer();
   void record_transferred(uint64_t bytes);
+  // Charges the part of the request body that has arrived. Returns an error response if the body exceeds the route's
+  // size limit or ConnectionTable has no memory for it.
   std::optional<HttpResponse> charge_body(const Admission& admission);
+  // Frees the request body and releases its charge, then charges the body of `response` if it is large. If that fails,
+  // replaces `response` with a "try again" error. This is safe because only read-only routes have large responses.
   void replace_body_charge(HttpResponse& response);
   void log(const HttpResponse& response, const Admission& admission, bool complete);
 
@@ -87,11 +101,12 @@ class Connection {
   int64_t deadline_ns_ = 0;
   int64_t request_start_ns_ = 0;  // first byte of the request
   int64_t credit_ns_ = 0;         // see begin_transfer()
-  int64_t progress_ns_ = 0;       // when the transfer last completed kProgressBytes
-  uint64_t progress_bytes_ = 0;   // since then
+  int64_t progress_ns_ = 0;       // start of the transfer's waiting time, by which ConnectionTable evicts
+  uint64_t progress_bytes_ = 0;   // transferred since then; at kProgressBytes (connection.cc), both are reset
   uint64_t received_bytes_ = 0;   // of the request's body
   uint64_t sent_bytes_ = 0;
   BodySource* source_ = nullptr;  // of the response that is being sent
+  // Selects the WorkerPool queue for the request's handler and for the parts of its response.
   JobClass job_class_;
   std::atomic<bool> cancelled_{false};  // read by the worker that executes the request
   bool closed_ = false;

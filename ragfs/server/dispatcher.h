@@ -44,6 +44,7 @@ class Dispatcher {
 
  private:
   Call make_call(const Admission& admission, HttpRequest& request) const;
+  // check_origin() and authorize() return the rejection, or nothing if the request may proceed.
   std::optional<HttpResponse> check_origin(const HttpRequest& request) const;
   Caller authenticate(const HttpRequest& request) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;

@@ -15,7 +15,8 @@ Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string
   if (!library) return std::unexpected(std::move(library.error()));
   if ((*library)->supports_scripts()) {
     auto commands = std::make_shared<LibraryCommands>(*std::move(library));
-    // Other failures may be temporary.
+    // A library may export the script function and still reject scripts, so run one. Only not_supported fails the open,
+    // because any other error may be temporary.
     const auto probe = commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(kProbeTimeoutMs));
     if (probe || probe.error().code != ErrorCode::not_supported) return commands;
   }
@@ -27,6 +28,7 @@ Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string
 
 Result<RespValue> LibraryCommands::call(const Words& words, Repeat repeat, Deadline deadline) {
   const std::vector<std::string> arguments(words.begin(), words.end());
+  // The script reads the whole command from ARGV. The word after the command name is also passed as the script's key.
   return run(one_command_, std::span(arguments).subspan(1, 1), arguments, repeat, deadline);
 }
 

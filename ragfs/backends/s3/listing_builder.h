@@ -1,8 +1,9 @@
 // ListingBuilder: builds the listing of one directory from S3 keys.
 //
-// Each name appears once. If a name is both an object and a prefix of other keys, it is listed as a directory; if that
-// object is not empty, `aliased` tells the cache not to answer stat() from the listing. Keys that do not correspond to
-// a valid path are skipped.
+// Each name appears once. If a name is both an object and a prefix of other keys, it is listed as a directory. If that
+// object is not empty, S3FileSystem::stat() reports a file instead. The entry is then marked `aliased`, although no
+// link is involved, so that the cache does not answer stat() from the listing.
+// Keys that do not correspond to a valid path are skipped.
 // Thread-safety: not thread-safe.
 #pragma once
 

@@ -1,4 +1,4 @@
-// The sqlfs schema for MariaDB and MySQL. The columns match sqlite_schema.cc, but paths are binary strings.
+// The sqlfs schema for MariaDB and MySQL. sqlite_schema.cc describes the columns. Here, paths are binary strings.
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
@@ -6,6 +6,7 @@
 namespace ragfs {
 namespace {
 
+// In `dir`, SUBSTRING_INDEX() yields the last component, so LEFT() keeps the path up to and including the last '/'.
 constexpr std::string_view kMariadbTables = R"sql(
 CREATE TABLE IF NOT EXISTS files (
   path VARBINARY(2048) NOT NULL PRIMARY KEY,
@@ -28,7 +29,7 @@ CREATE TABLE IF NOT EXISTS file_tree (one BIGINT PRIMARY KEY, id VARBINARY(64) N
 )sql";
 
 // Assign a new version to rows that other programs write. Failure to create the triggers is ignored, because the server
-// may not support them or the user may lack the privilege.
+// may not support them or the user may lack the privilege. The mask makes the unsigned UUID_SHORT() fit a BIGINT.
 constexpr std::string_view kTriggers[] = {
     "CREATE TRIGGER files_inserted BEFORE INSERT ON files FOR EACH ROW "
     "SET NEW.version = IF(NEW.version = 0, UUID_SHORT() & 0x7fffffffffffffff, NEW.version)",

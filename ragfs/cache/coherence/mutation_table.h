@@ -8,12 +8,15 @@
 // - last_mutation(): an entry in memory keeps the clock value from just before its last validation. That validation saw
 //   the record or running mark of every mutation up to that value. Each mutation also leaves its sequence number in a
 //   summary word, an atomic that many paths share. A path mutation uses the word chosen by the key's hash. A subtree
-//   mutation uses a global word and the word of its shard, the enclosing directory at depth 3. If these words are not
-//   above the entry's value, the entry is still valid.
-// - observe(): one lock-free load for the path and one for each ancestor. Unrelated paths share buckets, so the result
-//   may be too strict.
+//   mutation uses a global word and the word of its shard, the enclosing directory at depth 3. Subtrees whose
+//   root has a depth below 3 span several shards, and use the word `above_shards_` instead of a shard's word. If none
+//   of an entry's words exceeds its clock value, the entry is still valid.
+// - observe(): one lock-free load for the path and one for each ancestor. Unrelated paths share the hash buckets of
+//   RecordTable, so the result may be too strict.
 // - observe_exactly(): reads the records themselves, under their locks.
 // The last two read from the leaf to the root. Folding sets the parent's record first, so they cannot miss a record.
+//
+// In the names below, "mark" always means an unknown-put mark (record_table.h), never the running mark.
 //
 // Bounds: beyond `max_path_records` or `max_subtree_records`, records are folded (merged) into their parent's subtree
 // record, but never above their scope (key_space.h). If that is not enough, overflowed() becomes true, and the owner
@@ -76,6 +79,7 @@ class MutationTable {
                     last_subtree_mutation_.load(std::memory_order_acquire));
   }
   // The same, but ignores the subtree mutations of other shards. One hash and three loads.
+  // `root_id` is the PathSeeds::root_id of the entry's backend identity.
   uint64_t last_mutation_in_shard(uint64_t root_id, PathView path, uint64_t key_hash) const noexcept;
   Observation observe(const PathTrail& trail, ObjectKind kind) const noexcept;
   Observation observe_exactly(const PathTrail& trail, ObjectKind kind) const;

@@ -2,6 +2,8 @@
 //
 // open_connection() resolves the name, connects, performs the TLS handshake, authenticates, selects the database and
 // reads the server's identity, all within one deadline. The identity is therefore known before any reply is used.
+// It consists of the server's process, role and replication history. NodePool queries it again on an open connection,
+// because a change means that acknowledged writes may have been lost.
 // Thread-safety: as for Pipeline. `identity` does not change after the connection is opened.
 #pragma once
 

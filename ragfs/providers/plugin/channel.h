@@ -27,13 +27,13 @@ struct ChannelItem {
   std::string_view key;
   std::array<std::string_view, 3> parts = {};  // put: the value is their concatenation
   uint64_t capacity = 0;                       // get: buffer size in bytes
-  int64_t ttl_ms = 0;
-  bool preferred = false;
+  int64_t ttl_ms = 0;                          // put: time to live; 0 = no expiry
+  bool preferred = false;                      // put: hint to evict this value last
 
-  int32_t status = 0;  // a ragfs_engine_v1_status
-  int32_t engine_code = 0;
-  uint64_t size = 0;  // get: length of the value, even if it did not fit
-  Bytes value = {};   // get
+  int32_t status = 0;       // a ragfs_engine_v1_status
+  int32_t engine_code = 0;  // the error code of the engine's SDK; 0 = none
+  uint64_t size = 0;        // get: length of the value, even if it did not fit
+  Bytes value = {};         // get
 
   uint64_t put_bytes() const { return parts[0].size() + parts[1].size() + parts[2].size(); }
 };
@@ -69,6 +69,7 @@ class EngineIncarnation {
   // The value of CacheProvider::incarnation(); "" until the first hash is observed or a host exits.
   std::string text() const;
   uint64_t changes() const;  // number of incarnation changes, for metrics
+  // `listener` is called after each change, on the thread that reported it.
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
 
  private:

@@ -1,7 +1,7 @@
 // BucketFiles: reads meta files, removes bucket files, and tracks the files that are on disk but not in service. A
 // bucket is a data file plus a meta file that lists its records. Recovery ignores a data file that has no meta file.
 //
-// There are two kinds of such files:
+// Two kinds of files are not in service:
 // - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
 //   the first to be deleted when space is needed.
 // - A stray bucket may still have files although it is not in the index, because reading or deleting it failed. A later
