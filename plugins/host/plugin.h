@@ -32,13 +32,14 @@ class Plugin {
   Plugin(const Plugin&) = delete;
   Plugin& operator=(const Plugin&) = delete;
 
+  // The plugin's function table, the engine instance, and the engine's features and limits (ragfs_engine_v1.h).
   const ragfs_engine_v1& table() const { return *table_; }
   ragfs_engine_v1_handle* handle() const { return handle_; }
   const ragfs_engine_v1_abilities& abilities() const { return abilities_; }
 
-  // Runs get, put, erase or put_if_absent_tx and sets the status of every item. All but put_if_absent_tx are split into
-  // batches of max_batch_keys; batches that would start after the deadline get TIMEOUT. Returns true if any status is
-  // an engine failure, in which case the incarnation may have changed.
+  // Runs get, put, erase or put_if_absent_tx (which stores all items or none) and sets the status of every item. All
+  // but put_if_absent_tx are split into batches of max_batch_keys; batches that would start after the deadline get
+  // TIMEOUT. Returns true if any status is an engine failure, in which case the incarnation may have changed.
   bool call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const;
   // Returns a ragfs_engine_v1_status.
   int32_t health(Deadline deadline) const;

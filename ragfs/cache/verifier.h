@@ -18,7 +18,8 @@ class WritePath;
 
 class Verifier {
  public:
-  // Samples one in `sample_one_in` hits per thread; 0 = none. Mounts that expect external changes are never sampled.
+  // Samples one in `sample_one_in` hits per thread; 0 = none. A mount that revalidates its entries, or whose backend
+  // other processes write, is never sampled: there, an entry may legitimately differ from the backend.
   Verifier(MountState& mount, CacheReader& reader, WritePath& writes, uint32_t sample_one_in)
       : mount_(mount),
         reader_(reader),
@@ -29,7 +30,8 @@ class Verifier {
   // Errors: not_found, timeout (the report is partial), those of WritePath::invalidate().
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report);
 
-  // False if this hit of a file was sampled and differs from the backend.
+  // False if this hit of a file was sampled and differs from the backend. The call then tries to invalidate the entry,
+  // and the caller must treat the hit as a miss.
   bool accepts_hit(const Context& ctx, PathView path) { return sample_one_in_ == 0 || sample_hit(ctx, path); }
   // For non-blocking reads, which cannot ask the backend. True if a sample is due: the caller then reports a miss, and
   // the next accepts_hit() takes the sample.

@@ -98,6 +98,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
     const std::string_view mode = config.server.read_only ? " read-only" : "";
     console.line(fmt::format("serving {}{} at {}", session.source(), mode, (*server)->url()));
   }
+  // Flush standard output now, so that a parent process can read the URL while the server runs.
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
   int signal_number = 0;
   sigwait(&stop_signals, &signal_number);

@@ -18,7 +18,7 @@ bool is_unsafe_on_terminal(uint32_t code) {
 
 struct tm split_time(int64_t ns, bool local, int64_t& fraction_ns) {
   constexpr int64_t kSecond = 1'000'000'000;
-  fraction_ns = ((ns % kSecond) + kSecond) % kSecond;
+  fraction_ns = ((ns % kSecond) + kSecond) % kSecond;  // not negative, even before 1970
   const time_t seconds = (ns - fraction_ns) / kSecond;
   struct tm parts{};
   if (local) {
@@ -38,7 +38,7 @@ std::string escape_for_terminal(std::string_view name) {
     const std::string_view from = rest;
     const char32_t code = take_code_point(rest);
     const std::string_view bytes = from.substr(0, from.size() - rest.size());
-    if (code > kMaxCodePoint || is_unsafe_on_terminal(code)) {
+    if (code > kMaxCodePoint || is_unsafe_on_terminal(code)) {  // above kMaxCodePoint: an invalid UTF-8 byte
       clean = false;
       for (const char byte : bytes) out += fmt::format("\\x{:02x}", static_cast<unsigned char>(byte));
     } else {

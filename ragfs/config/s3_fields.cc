@@ -66,6 +66,7 @@ const Section& s3_fields() {
               .help("Part size of multipart uploads. Larger files are uploaded in parts.")
               .range(5 << 20, 1 << 30),
       },
+      // Rejected keys, each with its error message.
       {rejected_secret("secret_access_key"),
        {"session_token", "secrets are not allowed in this file; use session_token_env"}}};
   return spec;

@@ -30,8 +30,8 @@ struct PathLockRequest {
   PathLockKind kind = PathLockKind::exact;
 };
 
-// A request that would exceed a limit fails with would_block. `max_held` applies only to requests that need not wait;
-// waiters are granted even above it.
+// The limits count PathLockRequests, not batches. A batch that would exceed a limit fails with would_block. `max_held`
+// applies only to batches that need not wait; waiters are granted even above it.
 struct PathLockLimits {
   size_t max_waiting = 4096;
   size_t max_held = 65536;

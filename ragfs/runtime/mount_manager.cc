@@ -58,8 +58,9 @@ MountOperations operations_of(const Mount& mount) {
   return {mount.path.text(), counted.traits().type, counted.stats().snapshot()};
 }
 
-// A write through one of two overlapping mounts would not invalidate the objects of the other. Only start-up, which
-// knows all mounts, can give their files the same cache keys.
+// A write through one of two overlapping mounts would not invalidate the objects of the other. At start-up, all
+// mounts are known, and nested ones use the cache keys of the outermost (identity_location_of() in instance.cc). A
+// mount that is added later cannot change the keys of the existing ones, so an overlap is rejected.
 Result<void> MountManager::reserve(const Path& path, const std::string& location) {
   const auto reject = [&](const std::string& other) {
     return fail(ErrorCode::config, fmt::format("{}: {} overlaps {}", path.text(), location, other));

@@ -26,7 +26,8 @@ class TempNames {
   // Returns a name that is unique across threads, processes and machines.
   std::string next();
 
-  // Returns a name that depends only on `id`. Such a file becomes stale only by age.
+  // Returns a name that depends only on `id`, so that another process can find the file. It is used for the marker of
+  // an unfinished move (stepwise_move.h). The name contains no PID, so the file becomes stale only by age.
   static std::string fixed(uint64_t id);
 
   // Returns whether `name` has the form of a temporary file's name.

@@ -29,8 +29,8 @@ struct SqlEntry {
   uint32_t mode = 0;
   uint64_t size = 0;
   int64_t mtime_ns = 0;
-  int64_t version = 0;
-  int64_t parts = 0;  // the `owner` ID of the rows in `file_parts`; 0 if the content is inline
+  int64_t version = 0;  // random; replaced when the content, mode or time is set
+  int64_t parts = 0;    // the `owner` ID of the rows in `file_parts`; 0 if the content is inline
 
   FileMeta meta() const;
   FileInfo info(std::string_view name) const;
@@ -90,6 +90,7 @@ class FileTable {
                                     std::initializer_list<sql::Param> params);
   // Records a failure, and adds `path` to its message.
   Result<sql::QueryResult> checked(PathView path, Result<sql::QueryResult> result);
+  // `lock` is appended to the SELECT: Dialect::lock_row, or "" for no lock.
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
   // Errors: too_large. No statement has run then, so the transaction can continue with other files.
   Result<void> check_content_size(PathView path, uint64_t size) const;

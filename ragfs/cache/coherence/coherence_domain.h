@@ -28,6 +28,7 @@
 
 namespace ragfs {
 
+// The initial state of a domain. Active epochs are odd; an even value means that the cache is bypassed (EpochState).
 struct DomainStart {
   EpochSource* epoch_source = nullptr;  // must outlive the domain's last call
   std::optional<uint64_t> epoch;        // absent = random; even = the cache starts bypassed
@@ -75,6 +76,7 @@ class CoherenceDomain {
   bool in_child() const { return epochs_.in_child(); }
 
  private:
+  // Starts a new epoch whenever the provider's incarnation changes, and reports reconnects to the EpochSource.
   void watch_provider(const DomainStart& start);
   void abandon_in_child() noexcept;
 

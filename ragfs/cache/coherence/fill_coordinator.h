@@ -2,14 +2,18 @@
 // 3.4), which has four steps:
 //
 //   1. Register the fill, and take the current epoch and sequence number.
-//   2. Join another caller's read of the same path if that read is recent enough (single-flight), or read the backend.
+//   2. Join another caller's read of the same path (single-flight), or read the backend. A read may be joined only if
+//      it began in the same epoch and after every recorded mutation of the path, and no such mutation is running.
 //   3. Store the result with the values of step 1, unless a mutation has intervened. A mutation that races with the put
 //      is harmless, because validate_entry() rejects the older sequence number.
 //   4. Deregister, which allows the InvalidationWorker to drop newer records.
 //
+// A "direct read" is a backend read outside single-flight. It is used, for example, while a mutation of the path is
+// running, if other processes write the backend, or if the table of flights is full.
+//
 // A MountPath has two forms: `path`, relative to the mount, and `at`, relative to the identity's root. An Observation
 // holds the records that cover an entry: `own` for its path and `above` for the enclosing subtrees.
-// Bounds: beyond `max_fills`, results are not stored. At most `max_direct_reads` reads run outside single-flight.
+// Bounds: beyond `max_fills`, results are not stored. At most `max_direct_reads` direct reads run at a time.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -90,9 +94,12 @@ class FillCoordinator {
   std::optional<FillRegistration> begin_near_copy() { return register_in(running_.near_copies); }
   void copy_to_near(const CachePath& at, const CacheHit& hit, bool prefetch);
 
-  // Keeps the records of an entry of `epoch` whose put may still take effect at any time (docs/design.md 3.5).
+  // Called after a put in `epoch` timed out or lost its connection. The provider may still apply that put, even after a
+  // later delete, and only a record would then reject the old data. So this marks the key, which keeps its present and
+  // future records until the entry has expired or the epoch ends (docs/design.md 3.5).
   void mark_unknown_put(const CachePath& at, ObjectKind kind, uint64_t epoch);
-  // Keeps later readers from joining a running read of this key.
+  // Keeps later readers from joining a running read of this key. A mutation calls it when it commits, because that read
+  // may return the old data.
   void close_flight(const CacheKey& key, ObjectKind kind);
   // For a child of fork(), in which the other readers do not exist.
   void abandon_in_child() noexcept;
@@ -117,6 +124,8 @@ class FillCoordinator {
 
   std::optional<FillRegistration> register_in(FillRegistry& registry);
   std::optional<Fill> begin_fill();
+  // Steps 1 and 2, up to the backend read; unrelated to the admission of mutations. A follower waits here, and its
+  // ticket holds the leader's result. Otherwise the ticket permits a read, as a leader or directly, or holds a timeout.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountState& mount, const MountPath& target, ObjectKind kind,
                         InflightTable<T>& flights);
@@ -131,7 +140,8 @@ class FillCoordinator {
   void store(const CachePath& at, ObjectKind kind, const Fill& fill, const FileMeta& meta, std::string_view payload,
              PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const Fill& fill, int64_t ttl_ms);
-  // Reads the records of `at` lock-free, which has false positives; again with locks if they changed since `sequence`.
+  // Returns the records that cover `at`. It first reads them without locks, which may also report the mutations of
+  // unrelated paths. If that shows a mutation that is running or newer than `sequence`, it reads them again with locks.
   Observation observe_since(const CachePath& at, ObjectKind kind, uint64_t sequence) const;
 
   const CoherenceConfig& config_;

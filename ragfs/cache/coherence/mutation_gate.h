@@ -1,7 +1,8 @@
 // MutationGate: obtains the permission for each mutation and counts the running ones, so that a shutdown can wait.
 //
 // The first mutation of a backend calls EpochSource::admit(); later ones cost only a few atomic operations. close()
-// revokes all admissions. The next admit() then updates the last-writer record or rejects the mutation.
+// revokes all admissions but does not block later mutations: the next mutation of each backend calls admit() again.
+// RecoveryManager uses this to rewrite the last-writer record, so that a later mutation invalidates the clean marker.
 // Thread-safety: all methods may be called from any thread. No lock is held during admit().
 #pragma once
 
@@ -50,8 +51,8 @@ class MutationGate {
   EpochSource* const source_;
   std::atomic<uint64_t> generation_;  // close() increments it; a backend is admitted while its `admitted` equals it
   std::atomic<uint64_t> running_{0};
-  std::atomic<bool> in_child_{false};
-  std::atomic<bool> awaited_{false};
+  std::atomic<bool> in_child_{false};  // this is a child of fork(), so enter() calls admit_in_child()
+  std::atomic<bool> awaited_{false};   // wait_until_empty() is waiting, so leave() must notify empty_
   Mutex mutex_;
   CondVar empty_;
 };

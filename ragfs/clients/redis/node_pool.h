@@ -38,7 +38,8 @@ class NodePool {
   NodePool& operator=(const NodePool&) = delete;
 
   // Sends `commands` together and returns their replies, including error replies. After a lost connection the commands
-  // are retried if they are `repeatable` or were not sent. Errors: timeout, unavailable, invalid_data, would_block.
+  // are retried if they are `repeatable` or were not sent.
+  // Errors: timeout, unavailable, invalid_data, would_block (the connection has too many pending requests).
   Result<std::vector<RespValue>> run(std::string_view commands, size_t reply_count, Deadline deadline, bool repeatable);
 
   // Sends one command on a temporary connection, so that losing it affects neither other requests nor the Incarnation.
@@ -58,7 +59,8 @@ class NodePool {
  private:
   Result<std::shared_ptr<Connection>> acquire(Deadline deadline);
   std::shared_ptr<Connection> pick_locked() RAGFS_REQUIRES(mutex_);
-  size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);  // pool_size, or 1 if unidentified_
+  // pool_size, or 1 if the server does not report its identity: each new connection then invalidates the cache.
+  size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);
   void start_opening_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
   Result<std::shared_ptr<Connection>> open_any(Deadline deadline);
@@ -79,7 +81,7 @@ class NodePool {
   bool unidentified_ RAGFS_GUARDED_BY(mutex_) = false;  // the server does not report its identity
   bool opening_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
-  uint64_t failed_openings_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t failed_openings_ RAGFS_GUARDED_BY(mutex_) = 0;  // a waiter that sees this change returns open_error_
   Error open_error_ RAGFS_GUARDED_BY(mutex_);
   std::thread opener_ RAGFS_GUARDED_BY(mutex_);
 };

@@ -1,7 +1,8 @@
 // Connection: the common interface for a session with SQLite, PostgreSQL or MariaDB.
 //
 // Statements use '?' for positional parameters, and values are always bound. The interface does not hide differences
-// between SQL dialects.
+// between SQL dialects. Besides its deadline, a call to a server has a stall timeout: the longest time without any
+// transfer of data.
 // Thread-safety: a connection is used by one thread at a time.
 #pragma once
 
@@ -48,8 +49,8 @@ class Connection {
   virtual Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
   // Runs several statements that have no parameters, and discards their results. Errors: as for run().
   virtual Result<void> script(std::string_view statements, Deadline deadline) = 0;
-  // Like script(), for statements that start a transaction. It adds the settings that the transaction depends on,
-  // because a pooler may run each transaction in a different session.
+  // Like script(), for statements that start a transaction. It adds the settings that the transaction depends on, such
+  // as the lock timeout, because a connection pooler such as PgBouncer may run each transaction in a different session.
   virtual Result<void> begin(std::string_view statements, Deadline deadline) { return script(statements, deadline); }
   // Checks that the server accepts a parameter of this size. Errors: too_large, which names the server's setting.
   virtual Result<void> check_value_size(uint64_t /*bytes*/) const { return {}; }

@@ -16,6 +16,7 @@ Result<LockToken> parse_lock_token(std::string_view text) {
   const auto invalid = [&](std::string_view reason) {
     return fail(ErrorCode::internal, fmt::format("invalid lock token: {}: {}", reason, text));
   };
+  // Parse from the right, so that the owner may contain ':'.
   const size_t kind = text.rfind(':');
   if (kind == std::string_view::npos) return invalid("missing ':' in token");
   const size_t time = text.substr(0, kind).rfind(':');

@@ -15,7 +15,8 @@ constexpr int64_t kDiskOpenMs = 10'000;  // the longest that a hung disk delays 
 constexpr int64_t kDiskCallMs = 6'000;   // a call to a dead master takes four seconds to fail
 constexpr int64_t kSpaceProbeIntervalMs = 1'000;
 constexpr int kFullProbesBeforeRestart = 3;
-// The master drops an offload task that is older than ten minutes, and may look for them only every ten minutes.
+// How long an object can stay queued for the disk. The master drops such offload tasks after ten minutes, and may check
+// their age only every ten minutes.
 constexpr int64_t kOffloadTaskLifetimeMs = 1'200'000;
 
 }  // namespace

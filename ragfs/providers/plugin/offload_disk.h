@@ -5,14 +5,19 @@
 //   absent (it failed at startup) ----------------------'
 //
 // Here, "unmount" is Mooncake's operation that removes the disk from its store. It does not unmount a file system.
-// The "master" is the Mooncake server that tracks the location of every object.
+// The "master" is the Mooncake server that tracks the location of every object. Each client, such as our host
+// process, contributes a "segment" of its memory to the store. Any client may put objects into that segment, and the
+// master queues them to be written to the segment's disk.
 //
 // The state is kept here and not in the host, so it survives the host's restarts. A host is given the directory only
 // in the state `serving`. In any other state, a thread asks the running host to unmount the disk until the master
-// confirms it. Mooncake's client cannot undo an unmount, so attach() restarts the host.
+// confirms it. If the unmount keeps failing for `timeout_ms`, the thread restarts the host, which also releases the
+// disk. Mooncake's client cannot undo an unmount, so attach() restarts the host too.
 //
-// After an unmount, the master cannot evict the objects that were queued for the disk. The host evicts those that it
-// put itself. If those of other clients leave no space, the host is restarted, which drops its memory segment.
+// Objects that are still queued at the unmount stay in the segment, and the master does not evict them for up to 20
+// minutes. The host removes the objects that it put itself when it needs their space. Those of other clients can still
+// fill the store, so the thread probes for free space during that time. If the store stays full, the thread restarts
+// the host, which discards the segment and all objects in it.
 // Thread safety: open() and start() are called once, in that order. The other methods may be called from any thread.
 #pragma once
 
@@ -45,12 +50,15 @@ class OffloadDisk {
   Result<void> open();
   // Starts the thread. `host` must stay valid until close().
   void start(HostChannel& host);
-  // Stops the thread, and waits until the deadline for the descriptors to be closed. Close the host first. Idempotent.
+  // Stops the thread and the DiskMonitor. Waits until the deadline, and for 1 s at most, for the monitor to close its
+  // descriptors on the disk. Close the host first. Idempotent.
   void close(Deadline deadline);
 
-  // For HostChannel::StartOptions.
+  // Called before each host starts (HostChannel::StartOptions). Returns the engine option that names the directory, or
+  // no option if the state is not `serving`.
   std::vector<std::string> on_host_start();
-  // Takes Mooncake's error code of a get. A file error may come from this disk or from that of another machine.
+  // Takes Mooncake's error code of a failed get. A file error may come from this disk or from that of another machine,
+  // so it only makes the monitor check the disk early. Other codes are ignored.
   void on_read_error(int32_t engine_code);
 
   // CacheProvider documents these three.
@@ -94,8 +102,8 @@ class OffloadDisk {
   bool unmounting_ RAGFS_GUARDED_BY(mutex_) = false;               // the thread is in unmount()
   bool attaching_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
-  Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // never while serving
-  Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // never until an unmount has failed
+  Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // when to unmount the disk; never while serving
+  Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // when to restart the host; never until an unmount has failed
   // The earliest time of the thread's next call to the host; limits the rate of retries and space probes.
   Deadline next_call_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
   // After an unmount, the master may hold objects queued for the disk until then. The thread probes for free space
