@@ -27,7 +27,8 @@ inline void take_gil(PyThreadState* state) {
   }
 }
 
-// For destructors, which must not throw: signal handlers run after the function has returned.
+// Like without_gil(), but does not run signal handlers, so it never throws their exceptions. Python runs the pending
+// handlers later. Use it in destructors, which must not throw.
 template <typename Function>
 auto without_gil_or_signals(const Function& function) {
   PyThreadState* const state = PyEval_SaveThread();

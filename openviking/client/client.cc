@@ -32,6 +32,8 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   }
   for (const std::string& warning : options.warnings) warn(warning);
   if (options.has_redis() && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
+  // `runtime` is OpenViking's cache provider. Our writes do not invalidate the entries that upstream RAGFS left there,
+  // so upstream would serve stale data if the user switched back to it.
   if (options.runtime && options.runtime->enabled) {
     if (const auto invalidated = invalidate_upstream_entries(*options.runtime); !invalidated) {
       const Error& error = invalidated.error();
@@ -65,8 +67,8 @@ void Client::close() {
   constexpr int64_t kTimeoutMs = 2'000;
   instance_->locks().stop_renewal();
   if (closed_.exchange(true)) return;
-  mounts_.stop_caching();
-  (void)instance_->set_cache_on(false);
+  mounts_.stop_caching();                // for later mounts
+  (void)instance_->set_cache_on(false);  // for existing mounts; fails only if there is no cache
   (void)instance_->close(Deadline::in_ms(kTimeoutMs));
 }
 

@@ -35,7 +35,8 @@ class ClientLocks {
     bool tree;
   };
   // Locks `targets` for one mutation (the automatic lock). If `ctx` has a lease, only checks that it covers them.
-  // Without `make_parents`, a missing parent is reported as "not found" for the first target.
+  // `make_parents` allows creating the missing parent directories of the targets. Without it, a missing parent is
+  // reported as "not found" for the first target. `op` affects only how errors are reported.
   ClientResult<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets,
                                         ClientOp op = ClientOp::write, bool make_parents = true);
 

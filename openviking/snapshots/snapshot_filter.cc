@@ -26,7 +26,8 @@ std::string_view strip_whitespace(std::string_view line) {
   return line.substr(0, line.find_last_not_of(kWhitespace) + 1);
 }
 
-// Translates a gitignore pattern without its trailing '/' into a glob over the whole path.
+// Translates a gitignore pattern without its trailing '/' into a glob over the whole path. A pattern with a '/' is
+// anchored at the root; any other matches at every depth. A leading '/' can stay: GlobPattern ignores empty components.
 std::string glob_of_rule(std::string_view rule) {
   std::string glob = rule.contains('/') ? "" : "**/";
   for (size_t i = 0; i < rule.size(); ++i) {

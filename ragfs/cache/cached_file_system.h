@@ -38,7 +38,7 @@ class CachedFileSystem final : public FileSystem {
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return reads_.try_read(ctx, path); }
   Result<FileContent> read_file(const Context& ctx, PathView path) override { return reads_.read_file(ctx, path); }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return reads_.read_dir(ctx, path, true);
+    return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return reads_.stat(ctx, path); }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return reads_.try_stat(ctx, path); }
@@ -151,7 +151,7 @@ class CachedFileSystem final : public FileSystem {
   BatchReader batches_;
   TreeWalker walker_;
   CacheWarmer warmer_;
-  const ForkGuard fork_guard_;
+  const ForkGuard fork_guard_;  // turns the cache off in a child of fork()
 };
 
 }  // namespace ragfs

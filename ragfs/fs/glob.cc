@@ -73,6 +73,7 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   GlobPage page;
   uint64_t matches = 0;
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
+    // As in tree(), `show_hidden` applies only to files. Hidden directories are always searched and can match.
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
     if (!compiled->match(item.rel_path).matches) return true;
     if (matches++ < offset) return true;  // on an earlier page

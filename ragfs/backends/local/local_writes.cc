@@ -258,14 +258,16 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
       const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
       return result < 0 ? fail_errno(result, path) : sync_change(path, opened->fd.get());
     }
+    // The owner may change the mode of a file that it cannot open, so fall back to changing it by name. Set-ID bits are
+    // never set by name, because a file could have been renamed into the directory's place.
     if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
-    // The owner may change the mode of a file that it cannot open.
     auto target = paths_.find_target(call, path);
     if (!target) return std::unexpected(std::move(target.error()));
     const NamedEntry& entry = target->entry;
     const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
     if (result < 0) return fail_errno(result, path);
     if (durability_of(path) != Durability::sync) return {};
+    // There is no descriptor for fsync(), so sync the whole file system.
     return check_synced(syncer_.sync_device(status.st_dev), path);
   });
 }

@@ -48,7 +48,8 @@ class CacheTiers {
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
 
-  // Both tiers reject all calls from detach() until attach(). detach() takes no lock, so a forked child may call it.
+  // Both tiers reject all calls from detach() until attach(). EpochState detaches them while the cache is bypassed, and
+  // attaches them when an epoch begins. detach() takes no lock, so a forked child may call it.
   void detach() noexcept;
   void attach(const std::string& incarnation);
 

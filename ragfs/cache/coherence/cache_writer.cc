@@ -88,7 +88,9 @@ bool CacheWriter::was_written_through_alias(const Update& update) const {
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const {
   const CachePath at(update.plan.backend(), value.path);
   EnvelopeInfo info = describe_entry(at, ObjectKind::file, value.meta);
-  info.epoch = epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
+  // The salt lets one backend's entries be invalidated without a new epoch. If other processes write the backend, it
+  // differs from the salt that lookups expect, so that every hit is revalidated (see BackendDomain).
+  info.epoch = epoch ^ at.backend->write_salt;
   info.stamp = update.commit.sequence;
   // An external edit just after our backend call must not stay hidden for longer than `revalidate`.
   info.filled_at_ns = update.start.time_ns;

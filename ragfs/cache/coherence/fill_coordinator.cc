@@ -94,7 +94,7 @@ std::optional<FillCoordinator::Fill> FillCoordinator::begin_fill() {
 
 Observation FillCoordinator::observe_since(const CachePath& at, ObjectKind kind, uint64_t sequence) const {
   const uint64_t clock = table_.clock();
-  if (table_.empty()) return Observation::no_records(clock);  // without computing the trail
+  if (table_.empty()) return Observation::no_records(clock);  // avoids trail(), which hashes every ancestor
   const Observation records = table_.observe(at.trail(), kind);
   return records.exact || !records.changed_since(sequence) ? records : table_.observe_exactly(at.trail(), kind);
 }
@@ -129,7 +129,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
     if (entry.role == InflightTable<T>::Role::follower) {
       fill.reset();  // a follower stores nothing, so records need not wait for it
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
-      // A mutation through another name advances the sequence number without leaving a record for this path.
+      // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
+      // therefore usable only if no mutation of any path has committed between the leader's start and ours.
       const bool may_be_older = entry.flight->aliased() && entry.flight->start() < sequence;
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
@@ -299,7 +300,8 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
   }
   counters_.add(CacheCounter::revalidated);
   // Storing the entry again resets its age. That is useless for a shared backend, where every read revalidates. It is
-  // wrong if the version came from a cached listing, which may itself be almost due for revalidation.
+  // wrong if the mount revalidates entries by age and the version came from a cached listing. That listing may itself
+  // be almost due, so an external edit could stay hidden for twice the configured interval.
   if (!fill || mount.is_shared() || (listed != 0 && mount.revalidates())) return true;
   store(target.at, ObjectKind::file, *fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
@@ -325,16 +327,22 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
-  info.epoch = fill.epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
+  // The salt lets one backend's entries be invalidated without a new epoch. If other processes write the backend, it
+  // differs from the salt that lookups expect, so that every hit is revalidated (see BackendDomain).
+  info.epoch = fill.epoch ^ at.backend->write_salt;
   info.stamp = fill.sequence();
   info.filled_at_ns = fill.began_ns;
   info.expires_at_ns = clock_.expiry_ns(info.filled_at_ns);
-  info.scope_generation = records.above.value;
+  info.scope_generation = records.above.value;  // informational; validation does not read it
   const std::string header = encode_envelope(info, payload);
   options.ttl_ms = clock_.ttl_ms();
-  options.user_data = outdated ? 0 : records.clock;  // last validation (the check above); later hits start from it
+  // The check above counts as the entry's first validation (`validated_at` in cache_reader.h). Hits in memory skip the
+  // records until a later mutation may cover the entry. `outdated` is true here only if a test has disabled the check.
+  options.user_data = outdated ? 0 : records.clock;
   const CacheKey key = tiers_.key(at, kind);
   tiers_.put_near(*at.backend, key, {header, payload}, options);
+  // The put is optional. If the lookup has just timed out, the reader should not wait for a second timeout. The next
+  // successful provider call, such as another lookup, clears this flag.
   if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
   const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
@@ -367,6 +375,7 @@ void FillCoordinator::mark_unknown_put(const CachePath& at, ObjectKind kind, uin
   const int64_t ttl_ns = clock_.ttl_ms() * kNsPerMs;
   const int64_t until_ns = ttl_ns > 0 ? clock_.monotonic_ns() + ttl_ns : INT64_MAX;
   table_.mark(RecordPath(at.backend->seeds, at.path), kind, until_ns, epoch);
+  // The table is bounded. A new epoch invalidates all entries, including late ones, so it can drop the older marks.
   if (table_.overflowed()) epochs_.renew();
 }
 

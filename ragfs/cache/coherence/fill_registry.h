@@ -61,6 +61,7 @@ struct FillWatermark {
   uint64_t near_copies = 0;
 };
 
+// If a mutation overlaps an older fill, the InvalidationWorker repeats the mutation's delete after that fill has ended.
 // Near copies are tracked separately because they do not store into the provider, so they need no second delete there.
 struct RunningFills {
   RunningFills(const MutationTable& table, size_t max_fills) : fills(table, max_fills), near_copies(table, max_fills) {}

@@ -1,6 +1,6 @@
 // WriterLocks: decides which writer lock (identity_lock.h) this process needs to cache or modify a backend. Serving
-// hits without asking the backend needs the exclusive lock; any other writer needs a shared one. A LockedTree names the
-// data.
+// hits without asking the backend needs the exclusive lock; any other writer needs a shared one. A LockedTree holds the
+// identities of the backend to lock and of the directories that enclose it.
 //
 // Thread-safety: not thread-safe, except for lock_in_child() and close_in_child().
 #pragma once
@@ -14,8 +14,9 @@ namespace ragfs {
 
 class WriterLocks {
  public:
-  // Each lock is also set on two directories where other processes look for it: `lock_dir`, which is common to the
-  // whole machine ("" for none), and `state_dir`. `state_dir` must outlive this object.
+  // A writer lock consists of fcntl locks on directories. Besides the backend's local directories, if it has any, two
+  // more are locked: `lock_dir`, which is common to the whole machine ("" for none), and `state_dir`. `state_dir` must
+  // outlive this object.
   WriterLocks(std::string lock_dir, const StateDir& state_dir);
 
   // Locks a backend that will be cached. If `preferred` is exclusive but other processes write the backend, takes a

@@ -38,6 +38,8 @@ class ValueLimit {
   Result<std::optional<Limit>> configured_limit(NodePool& pool, Deadline deadline) const;
 
  private:
+  // Sizes up to `accepted_bytes` are accepted, and sizes above `limit.max_bytes` are rejected. A size in between needs
+  // a probe. If the server's configuration can be read, the two bounds are equal.
   struct Knowledge {
     size_t accepted_bytes = kAlwaysAcceptedBytes;
     Limit limit;

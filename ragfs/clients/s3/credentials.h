@@ -22,8 +22,9 @@ class CredentialSource {
  public:
   // Credentials that never change.
   explicit CredentialSource(Credentials given);
-  // Obtains the first credentials from the origin in `profile`, which is the result of reading `profile_name`. `region`
-  // selects the STS endpoint if the profile has none. Errors: config, saying how to provide credentials.
+  // Obtains the first credentials from `profile.origin`, such as static keys, STS or the instance metadata service.
+  // `profile` is the result of reading `profile_name`. `region` selects the STS endpoint if the profile has none.
+  // Errors: config, saying how to provide credentials.
   static Result<std::unique_ptr<CredentialSource>> open(const std::string& profile_name, const AwsProfile& profile,
                                                         const std::string& region, const HttpLimits& limits);
 
@@ -32,6 +33,7 @@ class CredentialSource {
   Result<std::shared_ptr<const Credentials>> current(Deadline deadline);
   // Renews the credentials after the store has rejected `rejected`. Returns true if the current ones are different.
   // `is_certain` is false if the response gave no reason, so the request may only have lacked a permission.
+  // These renewals are rate-limited, and more strictly if `is_certain` is false.
   bool refresh(const Credentials& rejected, bool is_certain, Deadline deadline);
 
  private:
@@ -51,8 +53,8 @@ class CredentialSource {
   Mutex mutex_;
   CondVar renewed_;
   bool renewing_ RAGFS_GUARDED_BY(mutex_) = false;
-  int64_t refreshed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // time of the last renewal by refresh()
-  State state_ RAGFS_GUARDED_BY(mutex_);               // changes only inside a DeferFork
+  int64_t refreshed_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // last renewal by refresh(), for its rate limit
+  State state_ RAGFS_GUARDED_BY(mutex_);               // changed under DeferFork, so a child sees no partial update
   const ForkGuard fork_guard_;
 };
 

@@ -38,7 +38,7 @@ class MariadbConnection final : public Connection {
   using Handle = std::unique_ptr<MYSQL, Close>;
   using Statement = std::unique_ptr<MYSQL_STMT, Close>;
 
-  class Call;
+  class Call;  // applies a deadline to the socket waits of one call into the client library
 
   explicit MariadbConnection(const ServerAddress& address)
       : name_(address.text("mysql")), stall_timeout_ms_(address.stall_timeout_ms + address.lock_timeout_ms) {}
@@ -49,11 +49,13 @@ class MariadbConnection final : public Connection {
   Result<std::vector<Row>> fetch_rows(MYSQL_STMT* statement);
 
   Handle connection_;
-  ForkGuard socket_guard_;
+  ForkGuard socket_guard_;  // closes the socket in a child of fork()
   const std::string name_;  // server URL for error messages
+  // The longest wait without data. It includes the lock timeout, because a server that waits for a lock sends nothing.
   const int64_t stall_timeout_ms_;
-  std::string settings_;  // the SET statements of a transaction
-  uint64_t max_packet_bytes_ = 0;
+  // SET statements for the isolation level and the lock timeout. begin() repeats them for every transaction.
+  std::string settings_;
+  uint64_t max_packet_bytes_ = 0;   // the server's max_allowed_packet
   std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait
   bool usable_ = true;
   std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first

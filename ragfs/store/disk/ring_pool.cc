@@ -63,6 +63,8 @@ RingPool::Outcome RingPool::read(int fd, char* buffer, unsigned bytes, uint64_t 
   ring->pending = std::move(pending);
   io_uring_cqe* completion = nullptr;
   bool submitted = false;
+  // A signal can interrupt the call before or after the kernel has taken the request. Once it is `submitted`, the
+  // kernel may write to `buffer`, so the ring must be kept until the read completes. One wait lasts at most an hour.
   while (true) {
     const int64_t left_ns = std::min<int64_t>(deadline.remaining_ns(), int64_t{3'600} * 1'000'000'000);
     __kernel_timespec wait{left_ns / 1'000'000'000, left_ns % 1'000'000'000};

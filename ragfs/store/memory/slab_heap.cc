@@ -23,6 +23,8 @@ constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // huge pages start here
 
 size_t round_up(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * unit; }
 
+// A slab is normally 1/kSlabsPerBudget of the budget (`fine`). A small budget gets larger slabs than that (`coarse`):
+// up to kSmallSlabBytes, as long as kMinSlabs of them fit. The result is a power of two from a page to a huge page.
 size_t pick_slab_bytes(size_t budget_bytes) {
   const size_t fine = std::min(budget_bytes / kSlabsPerBudget, kHugePageBytes);
   const size_t coarse = std::min(budget_bytes / kMinSlabs, kSmallSlabBytes);
@@ -99,7 +101,7 @@ char* SlabHeap::first_cell_of(const SizeClass& size_class, uint32_t number) cons
 uint32_t SlabHeap::number_of(const SizeClass& size_class, const Entry* entry) const noexcept {
   const auto offset = static_cast<size_t>(reinterpret_cast<const char*>(entry) - range_.base());
   if (!size_class.large) return static_cast<uint32_t>(offset >> slab_shift_);
-  const int span_shift = std::countr_zero(size_class.cell_bytes);
+  const int span_shift = std::countr_zero(size_class.cell_bytes);  // the size of a span is a power of two
   return size_class.first_span + static_cast<uint32_t>((offset - size_class.spans_offset) >> span_shift);
 }
 
