@@ -27,6 +27,7 @@ std::atomic<const std::shared_ptr<Log>*>& process_log() {
   return log;
 }
 
+// The error messages in this file mention "Rust tracing" for compatibility with upstream RAGFS.
 std::unexpected<ClientError> log_open_error(const Error& error) {
   return fail_with("RuntimeError", "failed to open Rust tracing log file: " + error.text());
 }

@@ -72,7 +72,7 @@ class PinnedTree {
   }
 
  private:
-  static constexpr size_t kMaxListings = 4096;  // bounds the time, because the caller may hold a lock
+  static constexpr size_t kMaxListings = 4096;  // bounds the time, because the caller may hold Python's GIL
 
   struct Listing {
     Path dir;
@@ -113,7 +113,8 @@ class PinnedTree {
 // directories) it fetches sibling directories together. The walk announces them through DirectorySource::upcoming.
 class TreeWalker::ListingSource {
  public:
-  // `keeps_listings`: the walk visits each directory twice.
+  // `keeps_listings`: keep each listing after returning it. grep() may walk the tree twice: to collect the files to
+  // prefetch, and to search them.
   ListingSource(TreeWalker& walker, const Context& ctx, bool keeps_listings = false)
       : walker_(walker), ctx_(ctx), keeps_listings_(keeps_listings) {}
 
@@ -123,6 +124,7 @@ class TreeWalker::ListingSource {
     return {[this](PathView dir) { return list(dir); },
             [this](std::span<const Path> dirs) { groups_.push_back({{dirs.begin(), dirs.end()}, false}); }};
   }
+  // Discards the announced directories, so that those of a finished walk do not affect another walk.
   void forget_upcoming() { groups_.clear(); }
 
  private:
@@ -171,6 +173,7 @@ class TreeWalker::ListingSource {
         missing.push_back(wanted[i]);
       }
     }
+    // The one request that the directory needs anyway may also return its descendants.
     if (missing.size() == 1) fetch_below(missing.front(), 1);
     // Listing everything below the parent pays off only if at least half of the group is missing.
     if (missing.size() > 1 && missing.size() * 2 >= group.dirs.size()) {
@@ -237,6 +240,7 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   source.directories = listings.source();
   source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    // If `file` is `path`, the search covers a single file and there is nothing to prefetch.
     if (reads_in_batches && !planned && file != path) {
       planned = true;
       Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, listings.source());
@@ -253,8 +257,8 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   return walk_grep(ctx, path, options, style, source, sink);
 }
 
-// Only a local directory (the trait ripgrep_semantics) is walked here. That costs as much as the walk of the backend,
-// and it saves reading the files that are in memory.
+// For a local backend (the trait ripgrep_semantics), this function walks the tree itself. That costs as much as the
+// backend's own walk and avoids reading the files that are in memory. Other backends run their own grep().
 Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
                                               const GrepSink& sink) {
   FileSystem& backend = mount_.backend();

@@ -30,6 +30,7 @@ class TreeWalker {
  private:
   class ListingSource;
 
+  // grep() without cached_grep_: may use files that are already in memory, but does not add files to the cache.
   Result<void> grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
                                     const GrepSink& sink);
   // Fills the cache with the whole file if it is small enough; otherwise reads only the range.

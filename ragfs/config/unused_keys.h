@@ -23,7 +23,9 @@ std::vector<UnusedKey> find_unused_keys(const Config& config);
 // Errors: config, with one line for each unused key that is not `disabled`.
 Result<void> reject_unused_keys(const Config& config);
 
-// Returns the paths of the keys and sections that `config` must not mention, even with their default values.
+// Most keys without an effect are reported as unused only if their value differs from the default. Returns the paths of
+// the exceptions, whose presence alone suggests that a feature is in use, such as the section of another provider.
+// config_as_yaml() omits them, so that its output can be loaded again.
 std::vector<std::string> inapplicable_keys(const Config& config);
 
 // Returns the paths of the keys whose values differ from the defaults.

@@ -42,7 +42,7 @@ class FileSource final : public BodySource {
   std::optional<std::string> etag_;  // of the version that is being sent
   const bool reads_whole_;
   std::optional<Bytes> content_;  // the whole file, if it is kept in memory
-  bool pinned_content_ = false;   // content_ came from pin()
+  bool pinned_content_ = false;   // content_ came from pin() and matches etag_, so no version check is needed
 };
 
 }  // namespace ragfs::server

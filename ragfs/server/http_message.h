@@ -24,6 +24,7 @@ struct HttpRequest {
   bool http11 = true;  // false: HTTP/1.0
   bool keep_alive = true;
   uint64_t content_length = 0;  // 0 if the header is absent
+  // The client sent `Expect: 100-continue` and waits for an interim response before it sends the body.
   bool expects_continue = false;
 
   // Returns the value of the first header with this name, or nullptr.
@@ -53,7 +54,7 @@ struct HttpResponse {
   Bytes body;
   std::unique_ptr<BodySource> source;   // if set, replaces `body`
   std::optional<uint64_t> source_size;  // in bytes; absent = chunked encoding
-  std::optional<Error> error;           // the error in the body, kept so that the Dispatcher can redact it
+  std::optional<Error> error;           // the error in `body`; Dispatcher redacts it (redaction.h)
   bool close = false;                   // close the connection after this response
 };
 

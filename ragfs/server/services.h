@@ -32,7 +32,8 @@ struct Services {
   Instance& instance;
   const ServerConfig config;
   const std::string version;
-  const std::shared_ptr<Log> error_log;  // receives redacted errors in full; may be null
+  // Receives the original message of an error that was redacted in the reply (redaction.h). May be null.
+  const std::shared_ptr<Log> error_log;
   HttpCounters counters;
   ConnectionTable connections{config, counters.buffered_bytes};
   HandleTable handles;

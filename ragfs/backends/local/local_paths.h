@@ -55,6 +55,7 @@ struct Target {
 
 class LocalPaths {
  public:
+  // `root_dir` is a host path. `mount_path` is its location in the mount table, needed to interpret Context::root.
   // Errors: plugin (missing or not a directory; the messages are upstream's), permission_denied.
   static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
@@ -88,10 +89,14 @@ class LocalPaths {
       : files_(&files), root_(std::move(root)), root_dir_(std::move(root_dir)), mount_path_(std::move(mount_path)) {}
   // The directory of this file system that the caller's links must stay in.
   PathView boundary(const Context& ctx) const;
-  // These return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
+  // The next four return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
+  // One openat2 call, or its equivalent in user space.
   int resolve(int dir_fd, const char* relative, int flags, Symlinks symlinks) const;
+  // Steps 2 and 3 of the file comment; for a confined caller, only step 2.
   int open_following(const Context& ctx, PathView path, int flags) const;
+  // Step 2. Retries if a concurrent rename makes the lookup fail.
   int open_beneath(int dir_fd, PathView path, int flags) const;
+  // Step 3.
   int open_absolute_link(const char* relative, int flags) const;
   // Stores the host path of `fd` in `name`. Returns 0 or a negated errno; -EXDEV if /proc is not mounted.
   int host_path_of(int fd, std::string& name) const;

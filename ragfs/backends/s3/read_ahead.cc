@@ -12,12 +12,13 @@ uint64_t first_block(uint64_t size) { return std::min(size, kBlockBytes); }
 
 }  // namespace
 
-// Requests the first block of the next files. RequestGroup sends max_parallel() requests at once and queues the rest.
+// RequestGroup sends max_parallel() requests at once and queues the rest. Starting twice that number keeps a request
+// queued for each one that completes.
 void ReadAhead::fill() {
   while (next_ < files_.size() && started_.size() < group_.max_parallel() * 2) {
     const File& file = files_[next_];
     if (!started_.empty() && ahead_bytes_ + first_block(file.size) > kMaxAheadBytes) return;
-    // Request a small file without a range, because it may have grown since the listing.
+    // Request a small file without a range (range_bytes 0), because it may have grown since the listing.
     const uint64_t range_bytes = file.size > kBlockBytes ? kBlockBytes : 0;
     started_.push_back({next_++, group_.start(Bucket::get_request(file.key, 0, range_bytes))});
     ahead_bytes_ += first_block(file.size);
@@ -39,7 +40,7 @@ Result<Bytes> ReadAhead::fetch_block(const std::string& key, uint64_t offset) {
         (void)group_.wait(first.request_id);  // the caller skipped this file
       }
     }
-    fill();
+    fill();  // replaces the consumed request before this thread waits for its response
   }
   if (request_id == 0) request_id = group_.start(Bucket::get_request(key, offset, kBlockBytes));
   Result<std::optional<Bucket::Content>> content = bucket_.parse_get(group_.wait(request_id));
@@ -51,6 +52,7 @@ Result<Bytes> ReadAhead::fetch_block(const std::string& key, uint64_t offset) {
 Result<Bytes> ReadAhead::read(const std::string& key, uint64_t offset, uint64_t size) {
   const bool buffered = key == key_ && offset >= block_offset_ && offset < block_offset_ + block_.size();
   if (!buffered) {
+    // A short block is the last one of its file, so no request is needed to detect the end.
     const bool at_end = key == key_ && offset == block_offset_ + block_.size() && block_.size() < kBlockBytes;
     if (at_end) return Bytes();
     Result<Bytes> fetched = fetch_block(key, offset);

@@ -1,4 +1,5 @@
-// FilledKeys: an approximate set of the files that reads have filled, for `write_admission: read_before`.
+// FilledKeys: an approximate set of the files that reads have filled. With `write_admission: read_before`, the cache
+// stores a written file only if it is in this set or has a preferred name.
 //
 // It is a fixed two-way table of fingerprints in which a new key replaces the older one. It can forget keys, and about
 // 1 lookup in 16,000 is a false positive. Either error only changes whether a write is cached.
@@ -33,6 +34,7 @@ class FilledKeys {
  private:
   static constexpr size_t kPairs = size_t{1} << 16;  // 256 KiB in all
   using Pair = std::array<std::atomic<uint16_t>, 2>;
+  // The lowest bit is always set, because 0 marks an empty slot.
   static uint16_t fingerprint_of(uint64_t hash) noexcept { return static_cast<uint16_t>(hash >> 48 | 1); }
 
   std::array<Pair, kPairs> pairs_{};

@@ -40,7 +40,8 @@ struct RecordBound {
   }
 };
 
-// Identifies a record. `ancestors` are the IDs of the directories that it may be folded into, outermost first.
+// Identifies a record. An ID is the hash of a path (path_trail.h). `ancestors` are the IDs of the directories that the
+// record may be folded into, outermost first.
 struct RecordName {
   uint64_t id = 0;
   std::span<const uint64_t> ancestors;
@@ -129,7 +130,7 @@ class RecordTable {
   std::atomic<uint64_t>& total_records_;
   std::atomic<size_t> size_{0};
   std::atomic<size_t> marked_{0};
-  std::atomic<size_t> fold_cursor_{0};
+  std::atomic<size_t> fold_cursor_{0};  // modulo kStripes, the stripe that fold() scans next
   std::unique_ptr<Bucket[]> buckets_;
   mutable std::array<Mutex, kStripes> stripes_;
 };

@@ -68,6 +68,7 @@ std::vector<HotKeysOfBackend> HotKeysFile::read() const {
                      return files.openat(directory->get(), kHotKeysFileName, O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0);
                    }));
   if (!fd) return {};
+  // A larger file is read only in part, so open_record() rejects it as damaged.
   std::string text(kMaxHotKeysBytes, '\0');
   const ssize_t size = pread_fully(files, fd.get(), text.data(), text.size(), 0);
   if (size < 0) return {};

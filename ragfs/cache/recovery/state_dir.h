@@ -1,6 +1,6 @@
 // StateDir: the local directory that holds a namespace's last-writer record and hot-key list.
 //
-// Only its owner has access. It must be outside all served directories, where clients could modify it.
+// It is created with mode 0700. It must be outside all served directories, where clients could modify it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -44,7 +44,7 @@ struct Request {
 
 class Pipeline {
  public:
-  static constexpr size_t kMaxInFlight = 4096;
+  static constexpr size_t kMaxInFlight = 4096;  // Request objects that are waiting for replies
 
   explicit Pipeline(std::unique_ptr<Transport> transport) : transport_(std::move(transport)) {}
 
@@ -64,6 +64,8 @@ class Pipeline {
  private:
   enum class WaitResult : uint8_t { done, became_reader };
 
+  // Adds the request to pending_, and makes it the writer if there is none. Returns false and sets its error_ if the
+  // connection is broken or the queue is full.
   bool enqueue(Request& request);
   void flush(Request& request);  // as the writer: sends its own commands, then all that others queue
   WaitResult wait_or_become_reader(Request& request);

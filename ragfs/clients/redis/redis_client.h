@@ -65,6 +65,7 @@ class RedisClient final : public CommandRunner {
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline);
+  // Closes all connections permanently. A later child of fork() inherits the closed state.
   void close();
 
  private:
@@ -73,6 +74,7 @@ class RedisClient final : public CommandRunner {
   // Errors: those of ValueLimit::check().
   Result<void> check_size(std::string_view key, const Words& words, Deadline deadline);
   Result<RespValue> execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline);
+  // Runs in the child after fork(), which must not use the parent's connections.
   void replace_session_in_child();
 
   struct Session;  // the connections and threads of one process

@@ -34,7 +34,7 @@ struct FileLeaseStore::File {
   uint32_t parked_references = 0;  // the part of `references` that waits for adoption
   uint32_t removals = 0;           // Removal objects that include it
   bool displaced = false;          // may be missing because this store removed or renamed its directory
-  FilePtr guard;                   // holds the lock from beside the directory while this file is displaced
+  FilePtr guard;                   // a sidecar that holds the lock while this file is displaced
 };
 
 // Serializes the I/O on one File.

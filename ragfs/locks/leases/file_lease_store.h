@@ -6,6 +6,11 @@
 // other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
 // A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. A
 // parked lock has been handed off and waits for a process to adopt (take over) its token; see lease_store.h.
+//
+// A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent directory
+// (lock_names.h). A tree lock also needs a lock file in the root of each shared mount below its path.
+// A "grant" is a request that acquire() or adopt() has satisfied. The grants of one owner share their lock files, which
+// are therefore reference-counted.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -26,7 +31,7 @@
 namespace ragfs {
 
 class FileLeaseStore final : public LeaseStore {
-  struct File;
+  struct File;  // the in-memory state of one lock file: token and reference counts
   using FilePtr = std::shared_ptr<File>;
 
  public:
@@ -56,8 +61,9 @@ class FileLeaseStore final : public LeaseStore {
 
   // Keeps this store's locks valid while the directory that contains their files is removed or renamed.
   //
-  // The lock of the directory itself gets a second file beside the directory. The files inside are not renewed while
-  // this object exists, because a renewal could recreate one. They are restored when their directory exists again.
+  // The lock files inside the directory disappear with it; they are then "displaced". They are not renewed while this
+  // object exists, because a renewal could recreate one. A later renewal restores each one if its directory exists.
+  // Until then, the lock of the directory itself is held by a "guard": a sidecar, which is outside the directory.
   class Removal {
    public:
     Removal() = default;
@@ -80,14 +86,16 @@ class FileLeaseStore final : public LeaseStore {
   Result<Removal> begin_removal(PathView dir);
 
  private:
-  class Exclusive;
+  class Exclusive;  // scoped lock of one File; unlike mutex_, it is held across I/O
   // One lock file that a request needs.
   struct Target {
     std::string path;  // the locked path
-    std::string file;
+    std::string file;  // the path of the lock file
+    // As in LockRequest.
     bool tree = false;
     bool make_parents = true;
   };
+  // One use of a lock file. Its token is a tree lock while any reference has `tree` set.
   struct Reference {
     FilePtr file;
     bool tree = false;
@@ -96,6 +104,7 @@ class FileLeaseStore final : public LeaseStore {
   using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  // Returns the lock file of the path, if it is shared, and for a tree lock those of the shared mounts below it.
   Result<std::vector<Target>> targets_of(const LockRequest& request) const;
   Result<std::optional<LockConflict>> find_conflict(const std::vector<Target>& targets, const std::string& owner);
   // Appends the files of one request to `created` and `references`, up to the first conflict or error.
@@ -106,6 +115,7 @@ class FileLeaseStore final : public LeaseStore {
   Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
+  // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
   References references_of(const Requests& requests, const std::string& owner) const;
   // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
@@ -124,7 +134,7 @@ class FileLeaseStore final : public LeaseStore {
   void forget(File& file);
 
   LockFileIo io_;
-  const std::string adopter_suffix_ = adopter_suffix();
+  const std::string adopter_suffix_ = adopter_suffix();  // marks the tokens that this store has adopted
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy
   // Both are bounded by the locks that LeaseManager has granted.

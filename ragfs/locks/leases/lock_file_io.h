@@ -88,7 +88,7 @@ class LockFileIo {
                                             std::string_view owner, StaleTokens stale);
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   bool remove_stale(const Location& file, std::string_view text, bool tree);
-  // Makes the tokens stale that `owner` has written to `file` until now.
+  // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
   bool is_abandoned(const std::string& file, const LockToken& token);
   // replace(), or remove() if `next` is nullptr.
