@@ -106,6 +106,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
+  // With a LeaseStore, an attempt does I/O and would block the event loop, so the retry thread makes the first one too.
   if (!leases_.has_store()) {
     auto granted = leases_.try_acquire(requests, owner_lease);
     if (!granted) {
@@ -196,11 +197,13 @@ void AsyncLocks::run() {
     const MutexLock lock(mutex_);
     return stopping_;
   };
+  // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
   const InterruptScope until_stopped(is_stopping);
   while (true) {
     const uint64_t seen = leases_.changes();
     const Deadline next = try_all();
     if (is_stopping()) return;
+    // The jitter keeps competing processes from retrying at the same moment.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
     leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
   }

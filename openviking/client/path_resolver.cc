@@ -47,6 +47,7 @@ ClientResult<void> reject_lock_file(PathView within) {
                    fmt::format("invalid operation: lock file names are reserved: {}", within.text()));
 }
 
+// `text` is not a valid Path, so MountTable::mount_of() cannot be used. The longest matching mount is found here.
 ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) const {
   const Mount* best = nullptr;
   const std::vector<Mount> mounts = table_.mounts();
@@ -73,6 +74,11 @@ ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) cons
                                                           : "File name too long (os error 36)"));
 }
 
+// Upstream removes the mount's prefix from the text without collapsing "//", and rejects a remainder that starts with
+// "//". The same exceptions are raised here (recorded in tests/python/oracle_calls.json). With a mount at /local:
+//   /local/d//f   is accepted as /local/d/f
+//   /local//d/f   AGFSInvalidPathError for "//d/f"
+//   //local/d/f   matches only a mount at "/": AGFSInvalidPathError if there is one, else AGFSMountPointNotFoundError
 ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const {
   const bool writes = op != ClientOp::read && op != ClientOp::list && op != ClientOp::stat && op != ClientOp::other;
   if (is_plain(raw)) {

@@ -1,7 +1,8 @@
 // The engine plugin for openYuanrong DataSystem, using the KVClient of its C++ SDK.
 //
 // A key keeps the write mode that it was created with, so all keys use NONE_L2_CACHE_EVICT, which lets a full worker
-// evict them. Calls ignore their own timeout; they are bounded by the SDK's request_timeout_ms.
+// evict them. Calls ignore their `timeout_ms` argument; they are bounded by the SDK's request_timeout_ms.
+// include/ragfs/ragfs_engine_v1.h specifies the functions of kTable.
 #include <dlfcn.h>
 #include <sys/stat.h>
 
@@ -130,7 +131,7 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
       copy_string("etcd at " + etcd + ": " + found.ToString(), error, error_size);
       return RAGFS_ENGINE_UNAVAILABLE;
     }
-    addresses.clear();
+    addresses.clear();  // FailoverClient uses service discovery only if it has no addresses
   }
   auto connection = std::make_shared<FailoverClient>(connect, std::move(addresses));
   if (const Status done = connection->connect(); !done.IsOk()) {
@@ -254,6 +255,7 @@ void incarnation(Handle* handle, char* out, size_t out_size) {
 }
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
+// There is at most one warning (number 0). It concerns the loaded SDK's version.
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   // Finds the file of the loaded SDK from the address of one of its functions.
   Dl_info sdk{};
@@ -270,7 +272,7 @@ constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     create,
                                     destroy,
                                     abilities,
-                                    nullptr,
+                                    nullptr,  // register_memory
                                     get_many,
                                     put_many,
                                     erase_many,

@@ -83,7 +83,8 @@ class GuardedProvider {
   // Ends the detached state and closes the breaker. Responses are expected to come from `incarnation`.
   void attach(const std::string& incarnation);
 
-  // As in CacheProvider. Each call ends by the caller's deadline or after operation_timeout_ms, whichever is earlier.
+  // The following methods are those of CacheProvider. A call that takes a deadline ends by that deadline or after
+  // operation_timeout_ms, whichever is earlier.
   void prefetch(uint64_t key_hash) const noexcept {
     if (in_process_) provider_->prefetch(key_hash);
   }

@@ -119,7 +119,7 @@ class LocalFileSystem final : public FileSystem {
   Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
 
   // --- local_replace.cc: whole-file writes ---
-  // New contents that wait in a temporary file for commit(). `temp` is null if the target was rewritten in place.
+  // New contents that wait in a temporary file for commit(). `temp` is null if there is nothing to rename.
   struct Staged {
     PathView path;
     Target target;

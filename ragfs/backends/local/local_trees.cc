@@ -125,6 +125,7 @@ FlaggedResult<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
 
 Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView path) {
   if (path.is_root()) {
+    // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
     auto entries = read_dir({}, path);
     if (!entries) return std::unexpected(std::move(entries.error()));
     if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
@@ -167,6 +168,7 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
       }
       if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
       if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
+      // Retry if an entry was added (ENOTEMPTY, EEXIST) or a file has replaced the directory (ENOTDIR).
       if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
     }
     return fail(ErrorCode::directory_not_empty,
@@ -291,6 +293,8 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
     const int result = retry_interrupted([&] { return files_.unlinkat(old_entry.dir_fd, old_name, 0); });
     return result < 0 ? fail_errno(result, from) : sync_parent(from, old_entry.dir_fd);
   }
+  // The source's contents may not be on disk yet. If it replaces a file, sync it first: otherwise a power cut could
+  // lose both the old and the new contents. A rename to a new name destroys no data and skips this sync.
   const Durability durability = std::max(durability_of(from), durability_of(to));
   if (durability != Durability::none && S_ISREG(source.st_mode)) {
     const int found = stat_entry(files_, new_entry, target);
@@ -300,6 +304,11 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
+  // Three failures are recoverable:
+  // - The target is the partial result of an interrupted StepwiseMove: continue that move. This is tested first,
+  //   because the move's marker is a temporary file that remove_stale_temps() could delete.
+  // - The target directory contains only stale temporary files, so it looks empty to users: delete them and retry.
+  // - The kernel cannot rename between the two locations (EXDEV): move the files one by one.
   if (result == -ENOTEMPTY || result == -EEXIST || result == -EXDEV) {
     const bool resumes = S_ISDIR(source.st_mode) && StepwiseMove::was_interrupted(files_, from, new_entry);
     if (!resumes && remove_stale_temps(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
@@ -334,6 +343,9 @@ FlaggedResult<void> LocalFileSystem::replace(const Context& ctx, PathView from, 
   });
 }
 
+// First step of a copy (see local_replace.cc): creates the parents of `to` and copies `from` to a temporary file, which
+// commit() renames. Starts again if the source changes meanwhile. Staged::temp is null if nothing is left to rename:
+// `from` equals `to`, or the target was rewritten in place.
 Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, PathView from, PathView to,
                                                             DirectorySyncs& directories) {
   auto source = open_file(call, from, O_RDONLY);

@@ -22,8 +22,8 @@ namespace ragfs::redis {
 class Incarnation {
  public:
   // Records the identity reported on a new connection. `name` is the NodePool's name for the server, such as the
-  // primary or one cluster node. If the identity is unknown or differs from the previous one for `name`, changes the
-  // ID, calls the listener and returns true.
+  // primary or one cluster node. Changes the ID, calls the listener and returns true, unless `identity` equals the
+  // previous one for `name`. If the server hides its identity (`known` is false), every call counts as a change.
   bool observe(const std::string& name, const ServerIdentity& identity);
   // Changes the ID although no identity has changed, as when a slot gets a new owner. Calls the listener.
   void force_change();

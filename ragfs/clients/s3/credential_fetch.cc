@@ -91,7 +91,8 @@ class CredentialClient {
  public:
   CredentialClient(const HttpLimits& limits, Deadline deadline) : session_(limits), deadline_(deadline) {}
 
-  // Returns the body of a response with status 200. Retries transient failures.
+  // Returns the body of a response with status 200. Retries transient failures. If `retry_faults` is false, a request
+  // that got no complete response (HttpFault) is not retried, so that an absent server is detected quickly.
   Result<std::string> send(HttpRequest request, bool retry_faults = true) {
     request.stall_timeout_ms = kFetchStallTimeoutMs;
     request.max_response_bytes = kMaxCredentialResponseBytes;

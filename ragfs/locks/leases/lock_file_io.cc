@@ -56,6 +56,9 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (!location) return std::nullopt;
   const Context ctx;
   const auto info = location->backend->stat(ctx, location->within());
+  // stat() follows links, and backends have no lstat(). The path may be a link if it is aliased, or if stat() failed,
+  // as it does for a link that loops or leaves the mount. The last component is a link if the parent resolves, but the
+  // path does not resolve to the same name in that parent. A dangling link counts as missing.
   if (!follow_link && location->backend->traits().symlinks && (info ? info->aliased : !is_absence(info.error().code))) {
     const auto parent = location->backend->resolve(ctx, location->within().parent());
     const auto target = location->backend->resolve(ctx, location->within());
@@ -109,9 +112,12 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
     return lock_io_error(content.error());
   }
   const auto token = parse_lock_token(content->view());
+  // An abandoned token is stale at any age. This precedes the owner test, because the leftover file would also keep its
+  // own owner from creating the lock file again.
   if (token && stale != StaleTokens::count && is_abandoned(file.path.text(), *token)) {
     if (stale == StaleTokens::ignore || remove_stale(file, content->view(), token->tree)) return std::nullopt;
   }
+  // owner_id() omits the suffix that an adopting process adds (lock_token.h).
   if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
   const LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
   if (stale == StaleTokens::count) return conflict;
@@ -125,6 +131,7 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
     renewed_ns = info->mtime_ns;
   }
   if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiryMs : expire_ms_) * kNsPerMs) {
+    // An empty file is a lock whose token is about to be written. Any other content without a token is damaged.
     if (!token && !content->empty()) return std::unexpected(token.error());
     return conflict;
   }
@@ -240,6 +247,8 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   const auto location = locate(file);
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
   const Context ctx;
+  // An object store accepts a write below a missing directory, so its parents are created beforehand
+  // (lock_directories.h). Other backends reject the write, and the loop then creates the parents.
   if (make_parents) {
     if (auto created = make_marker_parents(location->writer(), ctx, location->within()); !created) return created;
   }
@@ -256,6 +265,7 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
       return std::unexpected(written.error());
     }
+    // Use the mount table, so that the cache sees the new directories. Another process may remove them again.
     auto created = table_->ensure_parent_dirs(ctx, location->path, kDefaultDirMode);
     if (!created && created.error().code != ErrorCode::not_found) return created;
   }
@@ -281,10 +291,14 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
     if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absence(swapped.error().code)) {
       return lock_io_error(swapped.error());
     }
+    // The file differed from `stored`, was missing, or was locked by a concurrent compare-and-swap. Find out which.
     const auto content = location->backend->read(ctx, location->within(), 0, 0);
     if (!content && is_absence(content.error().code)) return Update::missing;
     if (!content) return lock_io_error(content.error());
+    // Retry if upstream is rewriting the file (it truncates first), or if the token is unchanged.
     if (content->empty() || content->view() == expected) continue;
+    // An earlier update may have been applied although it reported an error. The file then has another time, or already
+    // the owner of `next`, which differs after an adoption. Retry with the token that was found.
     const auto token = parse_lock_token(content->view());
     const bool same_owner = token && (token->owner == stored.owner || (next != nullptr && token->owner == next->owner));
     if (!same_owner || exact) return Update::foreign;

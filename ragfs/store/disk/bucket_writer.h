@@ -1,7 +1,10 @@
 // BucketWriter: writes a batch of records as one new bucket and adds them to the index.
 //
-// The steps are: write and fdatasync the data file; write and fsync a temporary meta file; rename it; fsync the
-// directory; update the index. A crash before the rename leaves only orphans, which recovery deletes.
+// A bucket is a data file with the records, and a meta file with their hashes and offsets (bucket_format.h).
+// The steps are: wait for the Reclaimer to free enough space; write and fdatasync the data file; write and fsync a
+// temporary meta file; rename it; fsync the directory; update the index. A crash before the rename leaves only files
+// that belong to no bucket, which recovery deletes. After an I/O error, the files are removed and the error is reported
+// to DiskProber, which may test the disk.
 //
 // Thread-safety: write() may be called from any thread.
 #pragma once
@@ -35,13 +38,18 @@ class BucketWriter {
         reclaimer_(reclaimer),
         next_id_(first_id) {}
 
-  // Returns how many records became readable. Records for which `is_live` returns false are left out.
+  // Returns how many records were added to the index. A record is not added if `is_live` returns false, if its key is
+  // deleted during the call, or if the index has a higher generation. `is_live` is called once per record, on this
+  // thread, between writing the data file and the meta file.
+  // Errors: full (no space or quota); unavailable (the disk is fenced, suspended or closed); those of
+  // error_from_errno(), such as io. No record is added then.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live);
 
  private:
   // These three return 0 or a negated errno.
   int open_data(const std::string& name, OwnedFd& fd);
-  // `bytes` is the expected file size on entry and the actual size on return.
+  // Appends one element per record to `entries`. `bytes` is the size to preallocate on entry, and the size of the file
+  // on return.
   int write_data(uint32_t id, std::span<const DiskRecord> records, std::vector<MetaEntry>& entries, uint64_t& bytes);
   int publish_meta(uint32_t id, std::string_view meta);
   // Returns the number of records that became readable.

@@ -36,7 +36,7 @@ class TombstoneLog {
   // Reads the log without modifying it. Errors: io.
   Result<Loaded> load();
   // Writes a new log that contains `kept`, and starts the thread. If load() reported `damaged` or `missing`, all
-  // existing buckets must be quarantined first. Errors: full, io.
+  // existing buckets must first be quarantined (renamed to `*.bad`, see bucket_files.h). Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
   // Returns true once the tombstone is written. Otherwise it stays pending and is written later.
@@ -66,7 +66,7 @@ class TombstoneLog {
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
   uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;       // tombstones accepted so far
   uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;        // of these, the number written, in order
-  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // the last of these whose append() timed out
+  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // appended_ of the latest append() that timed out
   uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
