@@ -79,6 +79,7 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
   }
   if (guard) return std::move(*guard);
   const ResolvedPath& first = *targets.front().location;
+  // A parent is missing. Name the first target instead of its lock file; for a rename, relative to its mount.
   if (!make_parents && guard.error().code == ErrorCode::not_found) {
     guard.error().message = (op == ClientOp::rename ? first.in_mount() : first.path).text();
   }

@@ -32,7 +32,7 @@ class ClientLocks {
 
   struct Target {
     const ResolvedPath* location;
-    bool tree;
+    bool tree;  // also lock everything below the path
   };
   // Locks `targets` for one mutation (the automatic lock). If `ctx` has a lease, only checks that it covers them.
   // `make_parents` allows creating the missing parent directories of the targets. Without it, a missing parent is

@@ -1,3 +1,6 @@
+// Many steps here only select the exception that upstream raises (tests/python/oracle_calls.json records examples).
+// Taking an automatic lock can create the missing parents of the locked path. A removal, and a rename or copy without
+// a valid source, must leave no new directories behind, so they call ClientLocks::hold() with `make_parents` false.
 #include "openviking/client/client_writer.h"
 
 #include <fmt/format.h>
@@ -53,7 +56,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   if (written) return data.size();
   // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
   // skips the translation to localfs's AGFSPluginError.
-  const bool is_encrypted = location.mount.file_system->traits().reads_whole;
+  const bool is_encrypted = location.mount.file_system->traits().reads_whole;  // only EncryptedFileSystem sets it
   const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
   return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));
 }
@@ -77,8 +80,11 @@ ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const Resolv
                           ClientOp::touch);
 }
 
+// queuefs is exempt from both error translations below. It accepts its control files and rejects all other paths,
+// including directories, with its own errors.
 ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
   ResolvedPath location;
+  // ClientOp::read reports an invalid name as "not found". It allows lock file names, which lock_and_touch() rejects.
   if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
   const auto info = location.mount.file_system->stat(ctx, location.in_mount());
   if (timed_out(info)) return timeout_error(info);
@@ -116,13 +122,14 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
     return not_found_error(path);
   }
   const bool is_control = location.mount.file_system->traits().control;
+  // A missing file is reported at once, without waiting for its lock.
   if (!recursive && !is_control) {
     const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
     if (timed_out(existing)) return timeout_error(existing);
     if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
-  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, false);
+  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, /*make_parents=*/false);
   if (!guard) return std::unexpected(std::move(guard.error()));
   Result<void> removed = path_locks_.remove(table_, ctx, location.path, recursive);
   // Upstream names the path as the caller wrote it.
@@ -139,9 +146,12 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
   const bool crosses_mounts = source.mount.path != target.mount.path;
+  // A rename across mounts always fails. Upstream locks first, so a lock error takes precedence and the main check
+  // follows hold(). A source in a control backend is never locked, so that case fails without locking the target.
   if (crosses_mounts && source.mount.file_system->traits().control) {
     return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
+  // A directory is locked with its subtree. Missing parents are created only if the source exists.
   auto guard = locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, ClientOp::rename, source_info.has_value());
   if (!guard) return std::unexpected(std::move(guard.error()));
   if (crosses_mounts) {
@@ -179,7 +189,9 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   const auto info = source.mount.file_system->stat(ctx, source.in_mount());
   if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
-  auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, is_file);
+  auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, /*make_parents=*/is_file);
+  // The source is not a file, and locking failed because the target's parent is missing. Report the source's error,
+  // because the copy would have created that parent.
   if (!guard && !is_file && guard.error().type == "AGFSNotFoundError") {
     const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.in_mount().text())} : info.error();
     return std::unexpected(to_client_error(error, source.plugin(), ClientOp::other));
@@ -187,6 +199,8 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto copied = table_.copy(ctx, source.path, target.path);
   if (copied) return true;
+  // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
+  // AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for a target directory.
   const bool is_source_error = copied.error().message == source.in_mount().text();
   return std::unexpected(
       to_client_error(copied.error(), source.plugin(), is_source_error ? ClientOp::other : ClientOp::copy));

@@ -15,8 +15,8 @@ namespace {
 constexpr size_t kHeaderBytes = 9;  // Stored::expires_at_ms (native-endian), then kIsList or kIsValue
 constexpr char kIsList = 'L';
 constexpr char kIsValue = 'V';
-// Values up to this size are evicted last. They are OpenViking's directory versions, and each of its reads needs
-// several.
+// Values up to this size are evicted last. They are the generations of directories: OpenViking serves a cached entry
+// only while these keys are unchanged, so each of its reads needs several.
 constexpr size_t kSmallBytes = 64;
 constexpr int64_t kCloseTimeoutMs = 5'000;
 
@@ -183,7 +183,7 @@ Result<RespValue> ProviderCommands::move(const Words& words) {
   const CacheKey target = key_of(words[2]);
   const auto [first, second] = std::minmax({source.hash(), target.hash()});
   const KeyLocks::Guard guard(key_locks_, first);
-  std::optional<KeyLocks::Guard> other;
+  std::optional<KeyLocks::Guard> other;  // empty if both keys have the same hash; they are then treated as one list
   if (second != first) other.emplace(key_locks_, second);
   int64_t source_expires_ms = 0;
   int64_t target_expires_ms = 0;

@@ -105,13 +105,14 @@ int32_t create(const ragfs_engine_v1_option* options, size_t count, Handle** out
 
 void destroy(Handle* handle) { delete handle; }
 
+// The caller may have been built with a smaller struct, so at most `struct_size` bytes are written.
 void abilities(Handle* handle, ragfs_engine_v1_abilities* out) {
   const uint32_t caller_size = out->struct_size;
   ragfs_engine_v1_abilities reported{};
   reported.struct_size = caller_size;
   reported.native_ttl = 1;
   reported.atomic_put = kMaxTransactionKeys;
-  reported.whole_values = 1;
+  reported.whole_values = 1;  // the mutex keeps a get from seeing a partly written value
   reported.max_batch_keys = kMaxBatchKeys;
   reported.max_value_bytes = handle->max_value_bytes();
   std::memcpy(out, &reported, caller_size < sizeof reported ? caller_size : sizeof reported);
@@ -151,6 +152,7 @@ int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
 void incarnation(Handle* handle, char* out, size_t out_size) { copy_string(handle->incarnation, out, out_size); }
 void last_error(Handle*, char* out, size_t out_size) { copy_string("", out, out_size); }
+// Writes configuration warning `number` and returns 1, or returns 0 if there is none. This engine has one warning.
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   if (number > 0) return 0;
   copy_string("the example engine keeps values in the memory of its host process and loses them when it exits", out,
@@ -168,7 +170,7 @@ extern "C" __attribute__((visibility("default"))) const ragfs_engine_v1* ragfs_e
                                         create,
                                         destroy,
                                         abilities,
-                                        nullptr,
+                                        nullptr,  // register_memory: not needed
                                         get_many,
                                         put_many,
                                         erase_many,

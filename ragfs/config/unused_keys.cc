@@ -68,7 +68,8 @@ class UnusedKeyRules {
                 fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
     }
     if (cache_is_on()) return;
-    // Writers without a cache still use these keys.
+    // These keys still have an effect. A process without a cache also takes the writer lock and updates the last-writer
+    // record, so that other processes and later runs do not serve stale entries.
     const std::vector<std::string_view> used = {"enabled",
                                                 "namespace",
                                                 "state_dir",
@@ -90,6 +91,7 @@ class UnusedKeyRules {
               "with provider embedded; use embedded.dram_bytes");
     unused_if(cache.embedded.disk.directories.empty(), {"embedded.disk"}, "without directories; set them");
     unused_if(cache.negative.ttl_ms == 0, {"negative.names"}, "without negative.ttl_ms; set that");
+    // Config::places holds the keys that the file contains. An explicit `prefetch.enabled: false` gives only a warning.
     const bool switched_off = config_.places.contains(prefix_ + "prefetch.enabled");
     unused_if(!cache.prefetch.enabled && !cache.warm_on_start, {"prefetch"},
               "unless prefetch.enabled is true; set that", switched_off ? RuleKind::disabled : RuleKind::if_changed);
@@ -203,9 +205,11 @@ std::vector<UnusedKey> find_unused_keys(const Config& config) {
   std::vector<std::string> changed = changed_keys(config);
   std::vector<UnusedKey> unused;
   for (const UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
+    // The keys that this rule covers are removed from `changed`, so that later rules do not report them again.
     const bool is_changed = std::erase_if(changed, [&](const auto& key) { return is_in_section(key, rule.path); }) > 0;
     const bool is_mentioned = rule.kind == RuleKind::if_mentioned && config.places.contains(rule.path);
-    // A value that the file does not contain comes from OpenViking (overlay.h).
+    // If the configuration was read from a file (`source`), report only the keys in that file (`places`). Other changed
+    // values come from OpenViking (overlay.h).
     if (!config.source.empty() && !config.places.contains(rule.path)) continue;
     if ((!is_changed && !is_mentioned) || std::ranges::count(unused, rule.path, &UnusedKey::path) > 0) continue;
     unused.push_back({rule.path,

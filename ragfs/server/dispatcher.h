@@ -49,6 +49,8 @@ class Dispatcher {
   Caller authenticate(const HttpRequest& request) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
   HttpResponse forbid(std::string_view reason) const;
+  // Withholds error messages that may contain host paths or server addresses, unless the caller has the admin or
+  // metrics scope (redaction.h).
   HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;

@@ -27,7 +27,7 @@ HttpResponse error_reply(unsigned status, std::string_view kind, std::string_vie
 
 HttpResponse error_reply(const Error& error) {
   HttpResponse response = error_reply(status_of(error.code), kind_name(error.code), error.text());
-  response.error = error;
+  response.error = error;  // lets Dispatcher redact the body
   return response;
 }
 
@@ -60,7 +60,7 @@ unsigned status_of(ErrorCode code) {
 }
 
 Json file_json(const FileInfo& info) {
-  Json json = json_with_name("name", info.name);
+  Json json = json_with_name("name", info.name);  // adds "name_b64" if the name is not valid UTF-8
   json["size"] = info.size;
   json["mode"] = info.mode & 07777;
   json["modTime"] = rfc3339(info.mtime_ns);

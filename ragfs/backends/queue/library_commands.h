@@ -27,7 +27,7 @@ class LibraryCommands final : public CommandRunner {
 
  private:
   const std::unique_ptr<dynamic::ProviderLibrary> library_;
-  const RedisScript one_command_;
+  const RedisScript one_command_;  // the script that runs the command given in its arguments
 };
 
 }  // namespace ragfs::redis

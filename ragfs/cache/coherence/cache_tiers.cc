@@ -13,6 +13,7 @@ CacheTiers::CacheTiers(std::string_view name_space, std::shared_ptr<CacheProvide
 
 void CacheTiers::put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value,
                           const PutOptions& options) {
+  // Entries of a shared backend need revalidation on every read, so CacheReader does not look for them here.
   if (near_ && !backend.use.shared) near_->put(key, value, options, NearCounter::puts);
 }
 

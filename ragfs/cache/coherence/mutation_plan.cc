@@ -55,6 +55,7 @@ void MutationPlan::affect_ancestors(PathView path) {
 }
 
 void MutationPlan::may_create_ancestors(PathView path) {
+  // A shared lock prevents the parent's removal, but allows concurrent mutations of its other entries.
   lock(path.parent(), PathLockKind::shared);
   creates_ancestors_of_.push_back(path);
 }

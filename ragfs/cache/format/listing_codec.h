@@ -1,7 +1,7 @@
 // Encodes and decodes packed listings, the payload of a cached listing (docs/formats.md, "Packed listing").
 //
-// Entries are stored in display order (sort_entries), without any permission filter. An index sorted by name finds one
-// entry in O(log n) without decoding the others.
+// Entries are stored in display order (sort_entries), without any permission filter. Two indexes of offsets precede
+// them. One is in display order. The other is sorted by name and finds an entry in O(log n) without decoding the rest.
 // Thread-safety: pure functions. A ListingView is immutable and borrows the bytes that it was parsed from.
 #pragma once
 
@@ -24,13 +24,13 @@ struct PackedEntry {
   uint32_t mode = 0;
   int64_t mtime_ns = 0;
   FileKind kind = FileKind::file;
-  uint64_t version_hash = 0;
+  uint64_t version_hash = 0;  // as in FileInfo; 0 if unknown
 };
 
 class ListingView {
  public:
-  // Empty if the bytes are too short for their indexes. Takes constant time: an entry is checked when it is accessed,
-  // and a malformed entry has an empty name.
+  // Returns nullopt if `packed` is too short for the two indexes. Takes constant time: an entry is checked when it is
+  // accessed, and a malformed entry has an empty name.
   static std::optional<ListingView> parse(std::string_view packed);
 
   size_t size() const { return count_; }

@@ -125,7 +125,7 @@ void RespParser::check_incomplete_element() {
   const std::string_view pending(reader_->buf + reader_->pos, reader_->len - reader_->pos);
   const size_t newline = pending.find('\n');
   if (newline == std::string_view::npos) {
-    if (1 + pending.size() >= limits_.max_line_bytes) reject(kLineTooLong);
+    if (1 + pending.size() >= limits_.max_line_bytes) reject(kLineTooLong);  // 1 for the type byte
     return;
   }
   // Only a bulk string continues after its first line. The reader has already validated the length in that line.
@@ -190,6 +190,7 @@ RespValue* RespParser::add_array(const redisReadTask& task, size_t count) {
   for (const redisReadTask* outer = task.parent; outer != nullptr; outer = outer->parent) ++depth;
   if (depth > limits_.max_depth) return reject("arrays are nested too deeply");
   nested_elements_ += count;
+  // The outermost array counts as one element too.
   if (1 + nested_elements_ > limits_.max_elements) return reject("too many elements");
   RespValue* value = add_element(task, RespType::array);
   value->items.reserve(std::min(count, kMaxReservedElements));

@@ -16,7 +16,8 @@ namespace ragfs::redis {
 struct ServerIdentity {
   bool known = false;  // run_id and role are available; if not, each connection counts as a new server
   bool primary = false;
-  // The identity is hidden, and not by an ACL. Behind a proxy, the server can change while the connection stays open.
+  // The peer is assumed to be a proxy: `known` is false although no ACL denied a command. Behind a proxy, the server
+  // can change while the connection stays open.
   bool is_proxy = false;
   std::string run_id;
   std::string role;

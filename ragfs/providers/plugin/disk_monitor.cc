@@ -53,6 +53,7 @@ class DiskMonitor::Directory {
                                                     path_, errno_name(-result)));
   }
 
+  // Runs one check. `requested`: check_soon() was called, so the shorter interval between probes applies.
   void check(bool requested) {
     // The engine opens its files by path, so it would follow a change of the directory to another file system.
     struct stat now = {};
@@ -61,7 +62,10 @@ class DiskMonitor::Directory {
     if (replaced || error == ENOENT) fence_.fence("the directory was removed or unmounted", DiskOp::stat, ENOENT);
     if (error != 0) fence_.report(DiskOp::stat, error, path_);
     if (fence_.fenced() || !(requested ? next_early_probe_ : next_probe_).expired()) return;
-    // DiskIo reports each error to the fence. These two cases are the ones that its fstat() may not show.
+    // DiskIo reports every failed system call to DiskFence. For an errno that only suggests a disk failure, such as EIO
+    // (ErrnoClass::check), DiskFence fences only if an fstat() of the directory fails too. That fstat() can succeed on
+    // a disk that loses writes or fails all file I/O (disk_prober.h). So fence here if the probe read back other data
+    // (EBADMSG), or if all its attempts failed with such an errno. DiskFence ignores or fences on any other errno.
     const int result = probe();
     if (result == -EBADMSG) {
       fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
@@ -107,8 +111,8 @@ class DiskMonitor::Directory {
   HangWatch hang_watch_;  // required by DiskIo; the monitor times whole checks instead
   DiskFence fence_;
   DiskIo io_;
-  OwnedFd lock_fd_;
-  struct stat identity_ = {};
+  OwnedFd lock_fd_;            // the directory, for flock() during a probe
+  struct stat identity_ = {};  // of the directory when it was opened
   Deadline next_probe_ = Deadline::in_ms(0);
   Deadline next_early_probe_ = Deadline::in_ms(0);
 };

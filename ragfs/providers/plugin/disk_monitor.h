@@ -82,7 +82,8 @@ class DiskMonitor {
   std::optional<Result<void>> opened_ RAGFS_GUARDED_BY(mutex_);
   std::optional<FenceReason> failure_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
-  Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);  // when the running check counts as hung; never between checks
+  // The time at which the running check counts as hung. Deadline::never() while no check is running.
+  Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);
   bool check_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
 };

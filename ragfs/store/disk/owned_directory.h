@@ -3,6 +3,9 @@
 // The lock keeps other processes out. The owner record (the file OWNER) holds the directory's IDs and shows whether the
 // previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
+// There are two random IDs (OwnerRecord). `store` ties buckets and tombstones to this directory. `incarnation` changes
+// whenever tombstones may have been lost.
+//
 // Thread-safety: one thread at a time.
 #pragma once
 

@@ -23,7 +23,8 @@ class ChangeTracker {
   uint64_t now() const noexcept { return sequence_.load(); }
   void begin(uint64_t hash) noexcept { slot(hash).in_progress.fetch_add(1); }
   void end(uint64_t hash) noexcept { end(slot(hash)); }
-  // Marks all keys as changing, so that a scan of all tiers cannot miss a value that is in transit.
+  // Marks all keys as changing, which stops copies between tiers. A purge scans the tiers one after another for the
+  // values to erase (SecondTier::ScanGuard), and would otherwise miss a value that is in transit.
   void begin_all() noexcept { all_.in_progress.fetch_add(1); }
   void end_all() noexcept { end(all_); }
   bool changed_since(uint64_t hash, uint64_t ticket) const noexcept {
@@ -31,7 +32,7 @@ class ChangeTracker {
     ticket &= ~kForScan;
     return changed_since(slots_[index(hash)], ticket) || (!for_scan && changed_since(all_, ticket));
   }
-  // Returns a ticket that ignores begin_all(), for copies that the scan itself makes of values it has checked.
+  // Returns a ticket that ignores begin_all(), for the values that the purge has checked and writes back to disk.
   static uint64_t for_scan(uint64_t ticket) noexcept { return ticket | kForScan; }
 
  private:
