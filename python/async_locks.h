@@ -31,7 +31,9 @@ class AsyncLocks {
   // True in a child of fork(). No other method, not even the destructor, may be called then.
   bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
-  // Returns a future of the running event loop. Errors: RuntimeError `no running event loop`.
+  // Returns a future of the running event loop, for the lease. `timeout_ms`, `owner_lease` and the future's errors are
+  // those of LeaseManager::acquire(). The future also fails, with would_block, if kMaxWaiters requests are queued.
+  // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
   // Stops the retry thread and the renewal thread of the leases. Pending futures are not completed.

@@ -123,6 +123,7 @@ Result<void> check_json(std::string_view text, std::string_view file) {
     const std::string_view before = text.substr(0, offset);
     const auto line = std::count(before.begin(), before.end(), '\n') + 1;
     const size_t line_start = before.rfind('\n') + 1;  // 0 if there is no line break
+    // Drop the library's prefix "... at line L, column C: ", because the message below already has the position.
     std::string_view reason = e.what();
     if (const size_t colon = reason.find("column"); colon != std::string_view::npos) {
       reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
@@ -154,6 +155,7 @@ std::string join_surrogates(std::string_view text) {
         continue;
       }
     }
+    // Copy any other escape as a whole, so that the second backslash of an escaped backslash does not start an escape.
     const size_t step = text[pos] == '\\' && pos + 1 < text.size() ? 2 : 1;
     out += text.substr(pos, step);
     pos += step;

@@ -27,6 +27,7 @@ void GrepPrefetcher::read_window() {
 
 std::optional<Result<Bytes>> GrepPrefetcher::read(PathView file, uint64_t offset, uint64_t size) {
   auto entry = contents_.find(file.text());
+  // Only the first read of a file may start a window. Windows only move forward, so no file is prefetched twice.
   if (entry == contents_.end() && offset == 0) {
     const auto index = index_by_path_.find(file.text());
     if (index == index_by_path_.end() || index->second < next_ || files_[index->second].size > max_file_bytes_) {

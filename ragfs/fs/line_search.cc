@@ -17,7 +17,7 @@ constexpr size_t kBinaryProbeBytes = size_t{64} << 10;
 constexpr size_t kMaxPatternBytes = size_t{64} << 10;
 constexpr int64_t kMaxRegexBytes = int64_t{8} << 20;
 constexpr int kMaxInstructions = 100'000;
-// Compiling cannot be interrupted either. These limits keep it near one second.
+// RE2 cannot be interrupted while it compiles a pattern. These limits keep the compile time near one second.
 constexpr size_t kMaxUnicodeClasses = 256;               // each costs up to a millisecond
 constexpr size_t kMaxOptionalItems = 4096;               // "a?" and "a{0,n}" cost (their number) x (program size)
 constexpr int64_t kMaxExpandedBytes = int64_t{1} << 20;  // of a program with counted repetitions
@@ -32,6 +32,8 @@ int64_t thread_cpu_ns() {
   return now.tv_sec * 1'000'000'000 + now.tv_nsec;
 }
 
+// Counts Unicode classes and optional items, where "{m,n}" counts as n. The pattern is not parsed, so the counts may be
+// too high.
 bool is_costly_to_compile(std::string_view pattern) {
   size_t classes = 0;
   size_t optional = 0;
@@ -78,7 +80,8 @@ Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_ins
     options.set_max_mem(max_bytes);
     return std::make_unique<re2::RE2>(re2::StringPiece(pattern.data(), pattern.size()), options);
   };
-  // RE2 has one limit for the program and the DFA's cache. The first attempt limits the program alone.
+  // RE2's max_mem covers both the program and the DFA's cache. To limit the program without shrinking the cache, a
+  // pattern that may have counted repetitions is first compiled with a smaller max_mem, and that result is discarded.
   if (pattern.contains('{') && compile_within(kMaxExpandedBytes)->error_code() == re2::RE2::ErrorPatternTooLarge) {
     return too_large();
   }
@@ -94,6 +97,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
     if (interruptible_ == nullptr) {
       interruptible_ = InterruptibleRegex::compile(regex_->pattern(), !regex_->options().case_sensitive());
     }
+    // If InterruptibleRegex does not support the pattern, exhaust the budget, so that the search ends with an error.
     return interruptible_ != nullptr ? interruptible_->matches(line, budget) : budget.spend(UINT64_MAX);
   }
   if (!budget.earn(line.size() + 1)) return false;
@@ -224,6 +228,7 @@ void LineSearch::process_line(std::string_view raw) {
     replaced = lossy_utf8(raw);
     raw = replaced;
   }
+  // This line is about to be copied into each pending match. If the copies would be too large, emit the matches first.
   if (pending_.size() * raw.size() > kMaxBufferedLineBytes) emit_matches(true);
   for (GrepMatch& match : pending_) {
     if (match.after.size() == options_.after_context) continue;
@@ -252,7 +257,7 @@ void LineSearch::emit_matches(bool include_incomplete) {
     GrepMatch match = std::move(pending_.front());
     pending_.pop_front();
     pending_bytes_ -= content_bytes(match);
-    if (budget_.spend(0) && sink_(std::move(match))) continue;
+    if (budget_.spend(0) && sink_(std::move(match))) continue;  // spend(0) checks the deadline
     stopped_ = true;
     pending_.clear();
   }

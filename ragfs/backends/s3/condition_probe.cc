@@ -61,6 +61,7 @@ Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, s
   Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
   if (!group) return std::unexpected(std::move(group.error()));
   Result<void> probed = ConditionProbe(endpoint, *group, endpoint.key_base).run();
+  // The credentials may allow writes only below some prefixes. In that case, probe in the directory of `key`.
   const std::string_view directory = key.substr(0, key.rfind('/') + 1);
   if (!probed && probed.error().code == ErrorCode::permission_denied && directory.size() > endpoint.key_base.size()) {
     probed = ConditionProbe(endpoint, *group, directory).run();

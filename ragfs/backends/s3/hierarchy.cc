@@ -20,6 +20,7 @@ Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, co
   return all;
 }
 
+// Deletes the directory `prefix` and its subdirectories. Errors: is_a_directory if one of them has a file or a marker.
 // The store refuses to delete a directory that is not empty, so a concurrent write is not lost.
 Result<void> remove_leftover_directory(const Bucket& bucket, TrackedCall& call, const std::string& prefix) {
   const Result<ListingPage> listing = whole_directory(bucket, call.ctx, prefix);
@@ -47,22 +48,27 @@ std::vector<std::string> conflicting_keys(const std::string& key, size_t base_by
 bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page) {
   std::atomic<Namespace>& known = bucket.endpoint().features.key_namespace;
   if (known != Namespace::unknown) return known == Namespace::hierarchical;
+  // Choose a directory to test: a listed subdirectory, else the parent of a listed object, else the directory of
+  // `prefix`. The first two are known to exist. The bucket's root has no name and cannot be tested.
   const bool has_entries = !page.prefixes.empty() || !page.objects.empty();
   const std::string& inner = !page.prefixes.empty() ? page.prefixes[0] : has_entries ? page.objects.back().key : prefix;
   const size_t slash = inner.rfind('/');
   if (slash == std::string::npos || slash == 0) return false;
   const Result<S3Response> response = bucket.send(ctx, Bucket::get_request(inner.substr(0, slash), 0, 0));
   if (!response) return false;
-  // A flat store has no object for a directory. SeaweedFS has one without an ETag, or a marker with this type.
+  // A flat store has no object under a directory's name. SeaweedFS returns an empty object without an ETag or, if the
+  // directory has a marker, an object with this content type.
   const bool is_stored = response->is_stored_directory() ||
                          (response->ok() && response->http.header("content-type") == "httpd/unix-directory");
+  // After an empty page, the directory may not exist at all, so a missing object does not prove that the store is flat.
   if (is_stored || has_entries) known = is_stored ? Namespace::hierarchical : Namespace::flat;
   return is_stored;
 }
 
 Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
                                  const Bucket::PageSink& on_page) {
-  // What remains to be visited, in key order. A directory has no value until it is listed.
+  // The objects to return and the directories (nullopt) to list. Listing a directory replaces it with its entries,
+  // which sort after it. Taking the smallest key each time therefore returns the objects in key order.
   std::map<std::string, std::optional<ListedObject>> pending = {{prefix, std::nullopt}};
   ListingPage page;
   while (!pending.empty()) {
@@ -70,7 +76,7 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
     if (next.mapped()) {
       page.objects.push_back(*std::move(next.mapped()));
       if (page.objects.size() < kObjectsPerPage || pending.empty()) continue;
-      page.next = next.key();
+      page.next = next.key();  // not a real continuation token; callers only test it to detect the last page
       if (!on_page(std::exchange(page, {}))) return {};
       continue;
     }
@@ -79,6 +85,7 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
     if (!listing) return std::unexpected(std::move(listing.error()));
     for (const ListedObject& object : listing->objects) pending.emplace(object.key, object);
     for (const std::string& child : listing->prefixes) {
+      // Avoids an endless loop if the store lists a directory as its own child.
       if (child != next.key()) pending.emplace(child, std::nullopt);
     }
   }
@@ -102,7 +109,10 @@ std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, 
   std::vector<Result<void>> results(keys.size());
   StoreFeatures& features = bucket.endpoint().features;
   const std::string& base = bucket.endpoint().key_base;
-  // A store that has not responded yet will identify itself in its response to this write.
+  // The Server header of any response usually identifies the kind of store (namespace_of_server() in request_group.cc).
+  // If a response has arrived and the kind is still unknown, as behind a proxy, probe once per mount with a listing.
+  // Before the first response there is no probe, which saves requests on stores that identify themselves. A write that
+  // is the mount's first request is therefore not checked.
   const bool has_responded = bucket.endpoint().has_responded;
   if (has_responded && features.key_namespace == Namespace::unknown && !features.namespace_probed.exchange(true)) {
     const auto page = bucket.parse_list(bucket.send(call.ctx, Bucket::list_request(base, /*by_directory=*/true)));
@@ -110,6 +120,7 @@ std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, 
   }
   if (features.key_namespace != Namespace::hierarchical) return results;
 
+  // Send one HEAD per distinct conflicting key. If a HEAD is denied, the write proceeds without that check.
   std::map<std::string, Result<std::optional<ObjectMeta>>> existing;
   std::vector<std::string> distinct;
   for (const std::string& key : keys) {

@@ -41,7 +41,7 @@ struct Endpoint {
   std::string path_base;        // "/bucket" with path style, "" without
   const std::unique_ptr<CredentialSource> credentials;
   std::atomic<int64_t> clock_offset_s{0};  // the store's clock minus the local clock
-  std::atomic<bool> has_responded{false};
+  std::atomic<bool> has_responded{false};  // an HTTP response has arrived, with any status
   StoreFeatures features;
   HttpSessionPool sessions;
   S3Stats stats;

@@ -1,8 +1,9 @@
 // EpochMonitor: obtains an epoch for a CoherenceDomain, and checks in a background thread that it is still valid.
 //
-// The epoch pointer is a key in the provider that names the epoch and the run that claimed it. An older value there
-// means that the provider has rolled back and may have lost invalidations. A value from another process means that
-// there is a second writer. The cache is used only in the stage `active`:
+// The epoch pointer is a key in the provider that names the epoch and the run that claimed it. If it shows an earlier
+// successful claim, the provider has rolled back and may have lost invalidations. If another process wrote it after
+// this one started, there is a second writer. If it is missing or damaged, the epoch is still valid and the pointer is
+// written again. See PointerState in epoch_claims.h. The cache is used only in the stage `active`:
 //
 //   bypassed   -> active       a claim succeeded. Except at the start, the epoch is always a new one.
 //   active     -> bypassed     the epoch ended: provider failover or rollback, a lost invalidation, or the

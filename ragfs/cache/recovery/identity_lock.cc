@@ -47,13 +47,15 @@ std::vector<LockMode> conflicting_modes(LockMode mode) {
   return {exclusive};
 }
 
-// Errors: lock_conflict.
+// Looks for a byte of any process in a mode that conflicts with `mode`. It queries with F_WRLCK, for which the kernel
+// reports the read locks of other descriptors. Errors: lock_conflict.
 Result<void> check_conflicts(int fd, uint64_t identity_hash, LockMode mode) {
   for (const LockMode other : conflicting_modes(mode)) {
     struct flock range = byte_range(F_WRLCK, first_offset(identity_hash, other), kPidRange);
     // Where this call is unsupported, setting the lock fails too, and that failure is reported.
     if (::fcntl(fd, F_OFD_GETLK, &range) != 0 || range.l_type == F_UNLCK) continue;
-    // A longer range belongs to another program, and could hide a writer's byte.
+    // A lock of kPidRange bytes or more (length 0 is unbounded) belongs to another program. The kernel reports only one
+    // lock, so this one could hide a writer's byte and must count as a conflict.
     return fail(ErrorCode::lock_conflict,
                 range.l_len < kPidRange && range.l_len > 0 ? fmt::format("pid {}", range.l_start % kPidRange)
                                                            : "a program with an fcntl() lock on a whole directory",
@@ -62,7 +64,8 @@ Result<void> check_conflicts(int fd, uint64_t identity_hash, LockMode mode) {
   return {};
 }
 
-// After these errors the same call may succeed, so other processes may well hold locks.
+// A transient error fails acquire(), because the directory that could not be checked may hold another process's lock.
+// After any other error the directory is skipped; if it is required, GrantedLock::problem reports that.
 bool is_transient(const Error& error) {
   return error.code == ErrorCode::would_block || error.sys_errno == EMFILE || error.sys_errno == ENFILE ||
          error.sys_errno == ENOMEM || error.sys_errno == EIO;

@@ -136,6 +136,7 @@ class ProfileReader {
     }
     const std::string token_file =
         first_set({identity_variable("AWS_WEB_IDENTITY_TOKEN_FILE"), setting("web_identity_token_file")});
+    // A role without a token file in the profile is assumed with the credentials of another source: a role chain.
     if (!setting("role_arn").empty() && setting("web_identity_token_file").empty()) {
       return {Kind::unsupported, in_profile("role_arn")};
     }
@@ -180,6 +181,7 @@ class ProfileReader {
               .token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")};
     }
     if (equals_ignoring_case(variable("AWS_EC2_METADATA_DISABLED"), "true")) {
+      // No source is left, so the keys stay empty. The description tells the user where keys were expected.
       return {Kind::keys, fmt::format("profile {} of {}", name_, credentials_file_)};
     }
     const std::string mode =

@@ -135,6 +135,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
       continue;
     }
     std::optional<Bytes> found = memory_->peek(key.text(), key.hash());
+    // A peek is not an access, so an object that this disk read promotes is treated like a prefetched one.
     if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, /*prefetched=*/true);
     results.emplace_back(std::move(found));
   }
@@ -182,8 +183,9 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   auto in_memory = memory_->erase_if(predicate, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;
-  // A concurrent read may have copied a matching object from disk to memory, and eviction may have written it back.
-  // Repeat until memory has no match.
+  // The guard does not block puts, so a matching key can enter memory while the disks are purged. Scan memory again,
+  // and repeat while that scan finds a match. Reaching kMaxPurgeRounds is not an error: the first round has removed
+  // every object that was stored before this call.
   for (int round = 0; round < kMaxPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
     const auto on_disk = second_->purge(prefixes, deadline);
     if (!on_disk) return on_disk;

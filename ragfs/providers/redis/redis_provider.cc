@@ -91,7 +91,7 @@ RedisProvider::RedisProvider(RedisConfig config, std::shared_ptr<const TlsContex
       executor_(context_, *router_),
       key_base_(base_of(context_.config)),
       capabilities_(capabilities_of(context_.config)),
-      tokens_(random_u64() & ~uint64_t{0xffffffff}) {}
+      tokens_(random_u64() & ~uint64_t{0xffffffff}) {}  // random high bits keep the tokens of clients distinct
 
 RedisProvider::~RedisProvider() { router_->close(); }
 
@@ -117,6 +117,7 @@ void RedisProvider::append_set(std::string& out, const CacheKey& key, const Valu
                                const PutOptions& options) const {
   const Trailer trailer = trailer_of(key);
   out.reserve(out.size() + value.size() + 256);
+  // The "" is a placeholder for the value, which fill_empty_argument() inserts with a single copy.
   if (options.expires()) {
     append_command(out, {"SET", redis_key(key), "", "PX", std::to_string(options.ttl_ms)});
   } else {
@@ -322,6 +323,7 @@ std::vector<GetResult> RedisProvider::get_many(std::span<const CacheKey> keys, D
     }
     return timer.end(std::move(results));
   }
+  // In a cluster, the keys of an MGET must share a slot, so send one GET per key instead.
   const auto replies = executor_.run_many({.count = keys.size(),
                                            .slot = [&](size_t i) { return slot_of(keys[i]); },
                                            .append = [&](size_t i, std::string& out) { append_get(out, keys[i]); },
@@ -387,6 +389,7 @@ Result<void> RedisProvider::put_atomic(std::span<const PutItem> items, Deadline 
   std::string commands = encode_command({"MULTI"});
   for (const PutItem& item : items) append_set(commands, item.key, item.value, item.options);
   append_command(commands, {"EXEC"});
+  // MULTI, each SET and EXEC have one reply each. The reply to EXEC contains the results of the SET commands.
   auto replies = write(slot_of(items[0].key), std::move(commands), items.size() + 2, false, deadline);
   if (!replies) return timer.end<void>(std::unexpected(std::move(replies.error())));
   const RespValue& executed = (*replies)[items.size() + 1];

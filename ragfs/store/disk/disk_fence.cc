@@ -136,7 +136,7 @@ void DiskFence::check(const CheckRequest& pending) {
     synced = true;
   }
   const int stat_errno = stat_directory();
-  const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;
+  const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;  // success (0) is in the class `ignore`
   uint64_t skipped = 0;
   {
     const MutexLock lock(mutex_);

@@ -109,7 +109,8 @@ class DiskFence {
   int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
   // Returns 0 or an errno.
   int stat_directory();
-  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request.
+  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request. Also returns false if
+  // there is no descriptor, which syncfs needs.
   bool acquire_sync_slot(const CheckRequest& pending) RAGFS_EXCLUDES(mutex_);
 
   PosixFiles& files_;

@@ -34,6 +34,8 @@ void DiskIo::record_result(DiskOp op, ssize_t result, std::string_view name) {
   fence_.report(op, static_cast<int>(-result), name);
 }
 
+// One io_uring read. If the caller times out, the RingPool keeps this object until the kernel completes the read, so
+// the buffer stays valid and the HangWatch still sees the call. The RingPool must be destroyed before the DiskIo.
 class DiskIo::RingRead final : public PendingRead {
  public:
   RingRead(DiskIo& io, std::string_view name, std::shared_ptr<void> keep_alive)
@@ -153,6 +155,7 @@ int DiskIo::unlink(const std::string& name) {
   return invoke(DiskOp::unlink, name, [&] { return files_.unlinkat(directory_.get(), name.c_str(), 0); });
 }
 
+// Does not use invoke(): a descriptor must be closed after a fence too, and close() must not be retried after EINTR.
 int DiskIo::close(OwnedFd& fd, std::string_view name) {
   const int result = fd.close();
   record_result(DiskOp::close, result, name);
@@ -215,6 +218,7 @@ int DiskIo::free_bytes(uint64_t& bytes) {
   return result;
 }
 
+// Does not use invoke(): a lock conflict is not a disk error, and unlocking must work after a fence too.
 int DiskIo::set_lock(int fd, short type) {
   struct flock lock = {};
   lock.l_type = type;

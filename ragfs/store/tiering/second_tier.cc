@@ -91,6 +91,7 @@ std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadli
 }
 
 void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched) {
+  // Disk records outlive the process and expire by the wall clock. The memory tier uses the monotonic clock.
   int64_t expires_at_ns = 0;
   if (hit.expires_at_ms != 0) {
     const int64_t left_ms = hit.expires_at_ms - config_.clock->wall_ns() / 1'000'000;
@@ -191,6 +192,7 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
 void SecondTier::close(Deadline deadline) {
   if (closed_.exchange(true)) return;
   if (memory_ != nullptr) {
+    // Small objects go first, so that as many objects as possible are saved before the deadline.
     flush_memory(/*small=*/true, deadline);
     flush_memory(/*small=*/false, deadline);
   }
@@ -204,6 +206,7 @@ void SecondTier::close(Deadline deadline) {
 // --- the control thread; requests never wait for it ---
 
 void SecondTier::control_loop() {
+  // Tick about four times per hang timeout, so that a hang is detected soon after the timeout.
   int64_t tick_ms = kMaxTickMs;
   for (const DiskTierConfig& disk : config_.disks) tick_ms = std::min(tick_ms, disk.hang_timeout_ms / 4 + 1);
   while (!control_stopping_.load()) {
@@ -217,8 +220,9 @@ void SecondTier::control_loop() {
 // --- status and metrics ---
 
 std::string SecondTier::incarnation() const {
-  // Like placement, the result depends on each directory's path but not on their order. A directory that was moved to
-  // another path may hold stale records, because deletes went to a different directory in the meantime.
+  // Keys are assigned to disks by directory path (shard_set.h), so the result depends on the paths but not on their
+  // order. A directory that was moved to another path may hold stale records, because deletes went to a different
+  // directory in the meantime.
   std::set<std::string> all;
   for (const auto& shard : shards()) {
     if (shard->disk() == nullptr) return "";
