@@ -1,4 +1,13 @@
-// Python bindings of PrivacyMatcher and PrivacyExtractor. The *_limited results end in a flag: too many matches.
+// Python bindings of PrivacyMatcher, which replaces known secrets in a text with references, and PrivacyExtractor,
+// which finds probable credentials. The logic is in openviking/privacy/. Argument errors use upstream's messages.
+//
+// Results (begin and end are indexes into the Python str):
+//   sanitize          (text, hits, ambiguous)
+//   sanitize_limited  (text, hits, ambiguous, too_many)
+//   find_limited      (hits, ambiguous, too_many)
+//   extract           [(begin, end, kind)]
+// `hits` is [(begin, end, reference)]. `ambiguous` lists the references of each hit that has several. If there are more
+// than max_replacements hits, `too_many` is True, both lists are empty and the text is unchanged.
 #include <utility>
 
 #include "openviking/privacy/privacy_extractor.h"
@@ -88,7 +97,7 @@ py::list extract(py::handle content, py::handle field_name) {
   return out;
 }
 
-struct Extractor {};
+struct Extractor {};  // Python's PrivacyExtractor, which has no state
 
 }  // namespace
 

@@ -31,6 +31,7 @@ std::unexpected<ClientError> bad_config(const std::string& text) { return fail_w
 std::unexpected<ClientError> bad_cache(const std::string& text) { return bad_config("Invalid cache config: " + text); }
 std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
 
+// The error has no exception class, because the caller uses only its message. The message has the format of Rust.
 ClientResult<std::string> read_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   if (!file) return fail_with("", fmt::format("{}: {} (os error {})", path, ::strerror(errno), errno));
@@ -39,6 +40,7 @@ ClientResult<std::string> read_file(const std::string& path) {
   return text.str();
 }
 
+// "memory" is an alias of the provider "embedded".
 std::string provider_name(const std::string& name) { return name == "memory" ? "embedded" : name; }
 
 // Reads section[key] into `out`, unless it is absent or null. Returns false if it has the wrong type.
@@ -92,7 +94,7 @@ ClientResult<void> parse_redis(const Json& redis, Options& options) {
     }
   }
   RedisSection& out = cache.redis;
-  int64_t command_timeout_ms = 20;
+  int64_t command_timeout_ms = 20;  // the default of operation_timeout_ms for Redis
   const bool valid = read_field(redis, "mode", out.mode) && read_field(redis, "endpoints", out.endpoints) &&
                      read_field(redis, "username", out.username) && read_field(redis, "password", out.given_password) &&
                      read_field(redis, "password_env", out.password_env) &&
@@ -137,6 +139,8 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
   return {};
 }
 
+// Parses a cache section in the constructor's layout. The parameters of a provider are under the provider's name:
+//   {"enabled": true, "max_file_size_bytes": 1024, "provider": "redis", "redis": {...}}
 ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!section.is_object()) return bad_cache("binding cache config must be an object");
   if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
@@ -183,6 +187,7 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
 // About 30 years. Longer times mean "never" and would overflow the nanosecond clock.
 constexpr double kMaxLockSecs = 1e9;
 
+// `has_cache`: a cache section exists. The lock provider "cache" needs it for the Redis settings.
 ClientResult<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
   constexpr std::array<std::string_view, 3> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs"};
@@ -228,6 +233,7 @@ ClientResult<void> parse_encryption(const Json& section, Options& options) {
   if (!section.contains("provider_type") || !section["provider_type"].is_number_integer()) {
     return bad_value("encryption.provider_type required");
   }
+  // provider_type is OpenViking's code for where the root key is kept (KeyRing's `key_source`).
   const auto source = section["provider_type"].get<int64_t>();
   if (source < 0) return fail_with("OverflowError", "number too small to fit in target type");
   if (source > UINT8_MAX) return fail_with("OverflowError", "number too large to fit in target type");
@@ -289,7 +295,7 @@ void warn_about_ov_conf(const Json& file, const Json& agfs, const std::string& p
   const auto is = [&](const char* section, const char* key, const char* value) {
     return agfs.contains(section) && agfs[section].contains(key) && agfs[section][key] == value;
   };
-  if (agfs.value("timeout", Json(10)) != 10) ignored("storage.agfs.timeout", "remove it");
+  if (agfs.value("timeout", Json(10)) != 10) ignored("storage.agfs.timeout", "remove it");  // 10 is the default
   const Json cache = file.value("cache", Json());
   if (!cache.is_object() || cache.empty()) return;
   const Json provider = cache.value("provider", Json("redis"));
@@ -303,6 +309,8 @@ void warn_about_ov_conf(const Json& file, const Json& agfs, const std::string& p
 
 // Reads from ov.conf the sections that are missing in `config`.
 ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Options& options) {
+  // Upstream's error names the first section that it reads from the file. That is pathlock, unless `config` already has
+  // that section.
   const char* section_name = config.contains("pathlock") ? "cache" : "PathLock";
   const auto text = read_file(path);
   if (!text) {
@@ -329,6 +337,8 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
   }
   if (config.contains("cache") || !file.contains("cache")) return {};
+  // ov.conf splits the cache settings: `cache` has "provider" and "params", and `storage.agfs.cachefs` has the rest.
+  // Merge them into the layout that parse_cache() takes. Files are cached if cachefs.backend is "cache".
   Json section = agfs.value("cachefs", Json::object());
   if (!file["cache"].is_object() || !section.is_object()) return bad_cache("cache and cachefs must be objects");
   section["enabled"] = section.value("backend", Json("")) == "cache";
@@ -339,11 +349,12 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   return parse_cache(section, options);
 }
 
-// Merges the YAML file that RAGFS_CONFIG names into `options`.
+// Merges the YAML file that RAGFS_CONFIG names into `options`. `has_service_name`: the namespace in `options` is
+// the constructor's service_name, so the file must not set a different one.
 ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
-  options.config.cache.enabled = options.cache_enabled;
+  options.config.cache.enabled = options.cache_enabled;  // an input of load_overlay()
   auto file_config = load_overlay(path, options.config.cache);
   if (!file_config) return bad_config(fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
   const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
@@ -366,6 +377,8 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   options.cache_enabled = file_config->cache.enabled;
   const bool sets_level = sets_key("log.level");
   options.config = std::move(*file_config);
+  // If the YAML file sets log.file, its log section replaces OpenViking's, including the level. If it sets only
+  // log.level, OpenViking's destination is kept.
   if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
   if (sets_level) options.log->level = options.config.log.level;
   if (options.keys != nullptr && options.config.encryption.given()) {
@@ -384,10 +397,13 @@ void warn_about_cache(Options& options) {
         "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");
   }
   if (!options.has_redis()) return;
+  // Check OpenViking's own Redis settings, from before the merge with RAGFS_CONFIG. They count as enabled, because
+  // locks and queues may use them even if files are not cached.
   Config redis;
   redis.cache = *options.runtime;
   redis.cache.enabled = true;
   for (const UnusedKey& key : find_unused_keys(redis)) {
+    // The message begins with the key's path in the YAML file. OpenViking's keys do not have this prefix.
     options.warnings.push_back(key.message.substr(std::string_view("storage.agfs.").size()));
   }
 }

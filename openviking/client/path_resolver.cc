@@ -49,6 +49,7 @@ ClientResult<void> reject_lock_file(PathView within) {
 
 // `text` is not a valid Path, so MountTable::mount_of() cannot be used. The longest matching mount is found here.
 ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) const {
+  // `text` is not a valid Path, so mount_of() cannot be used. Find the longest matching mount point by text.
   const Mount* best = nullptr;
   const std::vector<Mount> mounts = table_.mounts();
   for (const Mount& mount : mounts) {

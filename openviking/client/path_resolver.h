@@ -18,7 +18,7 @@ struct ResolvedPath {
   PathView path;
   Mount mount;
 
-  std::string_view plugin() const { return mount.file_system->traits().type; }
+  std::string_view plugin() const { return mount.file_system->traits().type; }  // such as "localfs"
   PathView in_mount() const { return path.relative_to(mount.path); }
   // Upstream's localfs reports 0644 and 0755, whatever the real mode is.
   template <typename Info>
@@ -31,7 +31,10 @@ class PathResolver {
  public:
   explicit PathResolver(const MountTable& table) : table_(table) {}
 
-  // `raw` must outlive `location`. `op` selects the exception for an invalid name; mutations cannot name a lock file.
+  // Trims white space from `raw`, makes it absolute, normalizes it, and stores the path and its mount in `location`.
+  // `raw` must outlive `location`.
+  // Errors: AGFSInvalidPathError for a ".." component, or for "//" at the start or directly after the mount point;
+  // AGFSMountPointNotFoundError; those of reject(); that of reject_lock_file() if `op` is a mutation.
   ClientResult<void> resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const;
 
   // True if resolve() would leave the text unchanged: it is normalized, and its last byte cannot be white space.
@@ -41,7 +44,7 @@ class PathResolver {
   }
 
  private:
-  // Upstream's exception for a path that is too long or contains a NUL.
+  // Always fails, with upstream's exception for a path that is too long or contains a NUL. It depends on `op`.
   ClientResult<void> reject(std::string_view text, ClientOp op) const;
 
   const MountTable& table_;
@@ -49,9 +52,13 @@ class PathResolver {
 
 // Removes Unicode white space from both ends, like Rust's trim().
 std::string_view trim_path(std::string_view text);
+// True if a whole component of `text` is "..".
 bool has_dot_dot(std::string_view text);
+// Always fails, with the AGFSInvalidOperationError for a mutation of a path that has the name of a lock file.
+// `within` is that path, relative to its mount.
 ClientResult<void> reject_lock_file(PathView within);
 
+// Converts a Result or FlaggedResult of the mount of `location`. An error becomes upstream's exception for `op`.
 template <typename R>
 ClientResult<typename R::value_type> to_client_result(R result, const ResolvedPath& location, ClientOp op) {
   if (!result) return std::unexpected(to_client_error(result.error(), location.plugin(), op));

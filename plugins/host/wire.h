@@ -31,7 +31,7 @@ enum class Op : uint16_t {
   erase = 6,
   put_if_absent_tx = 7,  // stores all items, or none if one of the keys exists
   warnings = 8,          // reply message: one warning per line
-  // Only for a host that was given a disk (offload_disk.h).
+  // Only for a Mooncake host that offloads objects to a directory (ragfs/providers/plugin/offload_disk.h).
   unmount_disk = 9,  // succeeds when the engine has stopped using the disk for good
   probe_space = 10,  // status FULL if the engine has no room for a new value
 };
@@ -56,8 +56,8 @@ struct WireItem {
   uint64_t offset = 0;    // of the value or buffer in the arena
   uint32_t size = 0;      // put: length of the value in bytes
   uint32_t capacity = 0;  // get: size of the buffer in bytes
-  int64_t ttl_ms = 0;
-  uint32_t flags = 0;  // put: RAGFS_ENGINE_PREFERRED (ragfs_engine_v1.h)
+  int64_t ttl_ms = 0;     // put: time to live; 0 = no expiry
+  uint32_t flags = 0;     // put: RAGFS_ENGINE_PREFERRED (ragfs_engine_v1.h)
   uint32_t key_size = 0;
 };
 static_assert(sizeof(WireItem) == 32);
@@ -70,7 +70,8 @@ struct WireResult {
 };
 static_assert(sizeof(WireResult) == 16);
 
-// Starts the reply to hello; the fields are those of ragfs_engine_v1_abilities. "NAME\nSDK" or an error text follows.
+// Starts the reply to hello; the fields are those of ragfs_engine_v1_abilities. Text follows it: the plugin's name, a
+// newline, and the SDK's name and version. If hello failed, the text is the error message.
 struct HelloReply {
   uint32_t wire_version = kWireVersion;
   uint32_t native_ttl = 0;

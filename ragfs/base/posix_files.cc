@@ -28,7 +28,7 @@ class SystemFiles final : public PosixFiles {
   int openat2(int dir_fd, const char* path, int flags, mode_t mode, uint64_t resolve) override {
     struct open_how how = {};
     how.flags = static_cast<uint64_t>(static_cast<unsigned>(flags));
-    how.mode = (flags & O_CREAT) != 0 ? mode : 0;
+    how.mode = (flags & O_CREAT) != 0 ? mode : 0;  // unlike openat, openat2 rejects a mode that it does not use
     how.resolve = resolve;
     return static_cast<int>(or_negated_errno(::syscall(SYS_openat2, dir_fd, path, &how, sizeof(how))));
   }

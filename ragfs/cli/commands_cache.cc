@@ -28,6 +28,8 @@ enum class Effect : uint8_t {
 Result<void> check_effect(Session& session, Instance& instance, Effect effect) {
   const CacheReport report = instance.cache_report();
   if (!report.configured) return {};  // the command itself reports this
+  // "off" means that this process cannot use the cache, for example because another process holds the writer lock.
+  // The command `cache off` changes `report.on` instead.
   if (report.availability == "off") {
     return fail(ErrorCode::unavailable,
                 "this process cannot use the cache; if a server owns it, use the server's HTTP API, otherwise run "
@@ -264,6 +266,7 @@ ExitCode run_cache_warm(Session& session, const std::string& raw_path) {
     }
     const auto report = instance.warm_cache(ctx, path);
     if (!report) return console.report("cache warm", report.error());
+    // warm_cache() also succeeds while the cache is bypassed, although it then stores nothing.
     if (instance.cache_report().availability != "active") {
       return console.report("cache warm", ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
     }

@@ -79,7 +79,7 @@ void append_markdown(const Section& section, const void* owner, const std::strin
 }  // namespace
 
 std::string field_value_text(const Field& field, const void* owner) {
-  if (!field.address) return "";
+  if (!field.address) return "";  // a section_list has no address
   const void* member = field.member_of(owner);
   switch (field.kind) {
     case FieldKind::boolean: return *static_cast<const bool*>(member) ? "true" : "false";

@@ -24,6 +24,7 @@ constexpr std::string_view kCostlyPattern =
 constexpr std::string_view kCostlyIgnoreRules =
     "the .gitignore and .ignore files for this path are too large or too expensive; simplify them";
 
+// True if a listed file has since been removed, or replaced by a directory.
 bool was_removed(const Error& error) { return is_absence(error.code) || error.code == ErrorCode::is_a_directory; }
 
 class Grep {
@@ -54,7 +55,7 @@ class Grep {
     const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
     Result<void> walked = walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
       const bool skipped = item.info->kind != FileKind::file || should_skip(item);
-      if (!budget_.ok()) return false;
+      if (!budget_.ok()) return false;  // the ignore rules exhausted the budget; reported after the walk
       return skipped ? true : search(item.path, item.rel_path);
     });
     if (walked && !budget_.ok()) return std::unexpected(budget_.error(root_.text(), kCostlyIgnoreRules));
@@ -126,7 +127,8 @@ class Grep {
     return IgnoreRules::parse(text->view());
   }
 
-  // Searches one file. Returns false if the whole search should stop.
+  // Searches one file. `label` is the file name in its matches: the path relative to the root, or "." for the root.
+  // Returns false if the whole search should stop.
   Result<bool> search(PathView path, std::string_view label) {
     const LineSearchOptions options{options_.before_context, options_.after_context, style_.skip_binary,
                                     style_.decode_bom};

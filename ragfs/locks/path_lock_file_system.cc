@@ -73,6 +73,7 @@ FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
+  // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
   return locks_->remove(*inner_, ctx, path, /*recursive=*/false);
 }
 
@@ -99,6 +100,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
   const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
   if (guard) return inner_->write_many(ctx, items);
+  // FileSystem::write_many() calls this class's write() for each item, so each item is locked and fails separately.
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
 

@@ -62,7 +62,8 @@ Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_d
   if (fd < 0) return std::unexpected(error_from_errno(-fd, root_dir));
   LocalPaths paths(files, OwnedFd(files, fd), root_dir, std::move(mount_path));
   const auto probe = [&] { return OwnedFd(files, paths.resolve(fd, ".", O_PATH | O_CLOEXEC, Symlinks::reject)); };
-  // Any error counts, because a seccomp filter can choose the errno. A real problem fails the second probe too.
+  // The first probe uses openat2. Any error disables openat2, because a seccomp filter can choose the errno. The second
+  // probe then uses the fallback; if it fails too, the directory itself is unusable.
   paths.has_openat2_ = static_cast<bool>(probe());
   if (!paths.has_openat2_) {
     if (const OwnedFd again = probe(); !again) return std::unexpected(error_from_errno(-again.get(), root_dir));
@@ -165,6 +166,7 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
       return {ErrorCode::not_found, text, -negated_errno};
     }
     case EXDEV:
+      // `true` is Error::client_safe: the message contains no host path.
       return {ErrorCode::permission_denied, fmt::format("{}: a symlink leaves the root directory", text), EXDEV, true};
     case ENXIO:
     case ENODEV: return {ErrorCode::invalid_operation, fmt::format("{}: not a regular file", text), -negated_errno};
@@ -218,6 +220,7 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   if (fd == -ENOTDIR) return fail(ErrorCode::not_a_directory, std::string(parent.text()), ENOTDIR);
   if (fd < 0) {
     Error error = lookup_error(fd, parent);
+    // Upstream's message names the host path of a missing parent.
     if (error.code == ErrorCode::not_found) error.message = host_path(parent);
     return std::unexpected(std::move(error));
   }

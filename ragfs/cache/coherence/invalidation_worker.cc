@@ -77,6 +77,7 @@ void InvalidationWorker::commit_later(std::span<const AffectedObject> objects, i
 }
 
 void InvalidationWorker::on_fill_ended() {
+  // Skipping the lock loses no wakeup: a later add() wakes the thread, which then sees that this fill has ended.
   if (pending_count_.load(std::memory_order_seq_cst) == 0) return;
   MutexLock lock(mutex_);
   if (waiting_.empty()) return;
@@ -216,6 +217,7 @@ void InvalidationWorker::commit_late_mutations(int64_t now_ns) {
   for (const AffectedObject& object : objects) table_.end(object.record, object.kind, sequence);
   const FillWatermark watermark = running_.watermark();
   for (const AffectedObject& object : objects) {
+    // A subtree has no single entry to delete. Its record stays until sweep() or expire() drops it.
     if (object.kind != ObjectKind::subtree) add(object, sequence, watermark, DeleteState::needed);
   }
   pending_count_.fetch_sub(finished);

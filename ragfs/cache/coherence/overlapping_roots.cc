@@ -8,6 +8,7 @@
 namespace ragfs {
 namespace {
 
+// `enclosing` holds the identity hashes of all parent directories (or shorter S3 prefixes) of the identity's root.
 bool is_inside(const BackendDomain& inner, const BackendDomain& outer) {
   return std::ranges::find(inner.use.enclosing, outer.identity_hash) != inner.use.enclosing.end();
 }
@@ -35,6 +36,7 @@ void OverlappingRoots::mounted(const std::shared_ptr<BackendDomain>& backend) {
     other->overlaps.fetch_add(1);  // an identity gets no hits while this count is above 0
     backend->overlaps.fetch_add(1);
   }
+  // The flag is never cleared, because an overlapping identity may change files while this one is unmounted.
   if (own->may_be_stale) invalidate_(*backend);
 }
 

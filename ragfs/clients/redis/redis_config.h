@@ -54,7 +54,7 @@ struct RedisConfig {
   int64_t connect_timeout_ms = 1000;  // total for name resolution, connect, TLS handshake and login
   int64_t max_batch_keys = 512;       // per MGET or pipeline
   int64_t max_batch_bytes = 4 << 20;  // encoded size of one pipeline
-  bool read_from_replica = false;
+  bool read_from_replica = false;     // a replica may lag and return deleted values; not supported in a cluster
   int64_t wait_replicas = 0;          // replicas that must acknowledge each write (WAIT)
   bool wait_aof = false;              // also wait until the write is in the append-only files (WAITAOF)
   int64_t wait_timeout_ms = 10;       // timeout of WAIT and WAITAOF

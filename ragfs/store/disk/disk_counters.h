@@ -18,20 +18,21 @@ enum class DiskCounter : uint8_t {
   corrupt_records,  // wrong checksum, key length or generation
   vanished_files,   // the data file was missing
   read_errors,      // a system call failed
-  short_reads,
+  short_reads,      // the data file ended before the end of the record
   read_timeouts,
   reads_shed,     // the read queue was full, or the disk was stalled (read_progress.h)
-  reads_skipped,  // the tier was fenced, suspended or closed
+  reads_skipped,  // the tier was fenced, suspended or closed (DiskState in disk_status.h)
   buckets_written,
   records_written,
   bytes_written,   // to data and meta files
   payload_bytes,   // the part of bytes_written in records that became readable
-  write_failures,  // in buckets
+  write_failures,  // buckets that could not be written
+  // Buckets that were not written because eviction did not free enough space.
   writes_without_space,
   buckets_evicted,
   records_evicted,
   records_reinserted,  // evicted records that were hot and were offered for writing again
-  erased,
+  erased,              // deletes that removed a record from the index
   recovered_records,
   recovered_buckets,
   quarantined_buckets,

@@ -54,6 +54,7 @@ Result<uint32_t> DiskRecovery::scan_directory() {
     for (const auto& id : {data, temporary, parse_bucket_id(name, ".meta"), parse_bucket_id(name, ".data.bad")}) {
       if (id) next_id = std::max(next_id, *id + 1);
     }
+    // BucketWriter commits a bucket by renaming its .tmp file to .meta. Without a .meta file, it is incomplete.
     if (temporary || (data && !with_meta.contains(*data))) {
       const int result = io_.unlink(name);
       if (result == 0) counters_.add(DiskCounter::orphans_removed);

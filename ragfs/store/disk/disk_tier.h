@@ -46,8 +46,8 @@ class DiskTier {
 
   // Writes the records as one bucket, evicting first if necessary, and returns how many became readable. Blocks until
   // the bucket is durable. The sum of DiskRecord::disk_bytes() must not exceed max_record_bytes().
-  // A record that is erased during the call never becomes readable. To cover earlier deletes, `is_live` is called once
-  // per record and must return false if the key was deleted or replaced.
+  // A record that is erased during the call never becomes readable. A delete that came before the call is detected
+  // through `is_live`. It is called once per record and must return false if the key was deleted or replaced.
   // Errors: unavailable (fenced, suspended or closed), full, io.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live) {
     return writer_->write(records, is_live);
@@ -69,11 +69,12 @@ class DiskTier {
   bool has_drain_file();
   // Creates the DRAIN file, which keeps later runs from using the directory. Blocks if the disk hangs. Errors: io.
   Result<void> create_drain_file();
-  // Suspends the directory while a system call hangs, and resumes it afterwards. Returns true if it is suspended.
-  // SecondTier's control thread calls this periodically.
+  // Suspends the tier while a system call hangs, and resumes it afterwards. A suspended tier starts no new I/O.
+  // Returns true if it is suspended. SecondTier's control thread calls this periodically.
   bool check_for_hangs();
-  // After a fence: frees the index and closes idle descriptors. Call it repeatedly to close the others. If close()
-  // has returned, the result tells whether all are closed.
+  // After a fence: frees the index and closes the descriptors that are not in use. A running read or purge may still
+  // hold descriptors, so call this repeatedly. Returns true if all are closed. The result is reliable only after
+  // DiskTier::close() has returned, because the tier's own threads also hold descriptors.
   bool release();
   // Stops all threads. Marks the directory as clean if recovery finished and all tombstones are durable. Idempotent.
   void close(Deadline deadline);
