@@ -44,7 +44,9 @@ T value_or_throw(ClientResult<T> result) {
 // Returns the UTF-8 of a str, valid as long as the object lives.
 // Errors: TypeError; UnicodeEncodeError for lone surrogates.
 std::string_view text_of(py::handle object, const char* argument);
+// Like text_of(), but copies the text and returns nothing for None.
 std::optional<std::string> optional_text(py::handle object, const char* argument);
+// Errors: TypeError for anything but True and False.
 bool flag_of(py::handle object, const char* argument);
 // Errors: TypeError; OverflowError beyond 64 bits.
 int64_t number_of(py::handle object, const char* argument);
@@ -52,8 +54,12 @@ int64_t number_of(py::handle object, const char* argument);
 uint32_t bounded_number_of(py::handle object, const char* argument, uint32_t max);
 // Returns nothing for None, and 0 for a negative number.
 std::optional<uint64_t> limit_of(py::handle object, const char* argument);
+// Accepts any real number and does not check its range. Errors: TypeError.
 double seconds_of(py::handle object, const char* argument);
+// Converts a sequence of str. Errors: as text_of(); TypeError also for a single str.
 std::vector<std::string> texts_of(py::handle object, const char* argument);
+// Converts the `ctx` argument: None, or a dict of str with the optional keys account_id, lease_ref, bypass_cache and
+// disable_auto_pathlock. The last two take "true" or "false". Other keys cause warn_ignored(). Errors: as text_of().
 Context context_of(py::handle ctx);
 // Issues a RuntimeWarning for an argument that upstream ignores too. By default Python shows it once per call site.
 void warn_ignored(std::string_view argument);

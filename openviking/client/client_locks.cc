@@ -12,13 +12,17 @@ namespace ragfs::openviking {
 ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir) {
   if (location.mount.file_system == nullptr || location.mount.file_system->traits().control) return {};
   if (location.path == location.mount.path) return {};
-  // The lock file of a directory is inside that directory.
+  // Only the parent of `lock_file` matters. A directory contains its lock file; any other path has it as a sibling.
   const auto lock_file = Path::parse(is_dir ? directory_lock_path(path) : path);
   if (!lock_file) return {};
   const PathView in_mount = lock_file->view().relative_to(location.mount.path);
+  // In an object store, ensure_parent_dirs() creates nothing, so the directory markers ("dir/" objects) are created
+  // here. For all other backends, make_marker_parents() does nothing.
   if (auto marked = make_marker_parents(*location.mount.file_system, Context(), in_mount); !marked)
     return std::unexpected(to_client_error(marked.error(), location.plugin(), ClientOp::other));
   auto created = table_.ensure_parent_dirs(Context(), *lock_file, kDefaultDirMode);
+  // The lock works without the directory, so most errors are ignored. If an ancestor is a file, the call fails with
+  // upstream's message, which repeats its prefix (tests/python/oracle_calls.json).
   if (created || created.error().code != ErrorCode::not_a_directory) return {};
   const std::string dir = path.substr(0, path.rfind('/'));
   return fail_with(
@@ -33,16 +37,20 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   while (text.size() > 1 && text.ends_with('/')) text.pop_back();
   if (!text.starts_with('/')) return fail_with("ValueError", "pathlock request.path must be an absolute path");
   ResolvedPath location;
+  // A path outside all mounts can be locked too. `location.mount.file_system` is then nullptr.
   if (auto resolved = resolver_.resolve(text, ClientOp::other, location);
       !resolved && resolved.error().type != "AGFSMountPointNotFoundError") {
     return std::unexpected(resolved.error());
   }
   std::string normalized(location.path.text());
   if (in_redis_) return LockRequest{normalized, tree, normalized};  // path, tree, lock path
-  // If other processes can reach the path, FileLeaseStore picks the file and makes its directory once the lock is free.
+  // The name of a lock file depends on whether the path is a directory; a missing path counts as one for a tree lock.
+  // If the lock gets a real file, the name returned here is provisional. FileLeaseStore::probe() corrects it before
+  // each attempt, and FileLeaseStore::acquire() creates the directory.
   const FileLeaseStore* const files = locks_.file_store();
   if (files != nullptr && files->is_shared(normalized))
     return LockRequest{normalized, tree, lease_lock_path(normalized, tree)};
+  // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
   if (location.mount.file_system != nullptr) {
     const auto info = location.mount.file_system->stat(Context(), location.in_mount());
@@ -70,7 +78,8 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
     return LeaseManager::Hold();
   }
   auto guard = leases().hold(std::move(requests), timeout_ms_);
-  // With lock files, the directories have been created together with those files.
+  // With the `memory` provider, create the directory markers of an object store here. With `filesystem`, they were
+  // created together with the lock files. Other backends get their directories later, from the mutation itself.
   if (guard && make_parents && !in_redis_ && locks_.file_store() == nullptr) {
     for (const auto& [location, tree] : targets) {
       if (auto marked = make_marker_parents(*location->mount.file_system, ctx, location->in_mount()); !marked)
@@ -79,7 +88,8 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
   }
   if (guard) return std::move(*guard);
   const ResolvedPath& first = *targets.front().location;
-  // A parent is missing. Name the first target instead of its lock file; for a rename, relative to its mount.
+  // The directory of a lock file is missing. Report the first target instead, in upstream's form: relative to the mount
+  // for a rename, and absolute for a remove.
   if (!make_parents && guard.error().code == ErrorCode::not_found) {
     guard.error().message = (op == ClientOp::rename ? first.in_mount() : first.path).text();
   }

@@ -1,6 +1,12 @@
 // ClientLocks: translates the lock requests and the automatic locks of the Python module into LeaseManager calls.
 //
-// It names lock files, creates their directories and reports errors as upstream RAGFS does.
+// It names lock files, creates their directories and reports errors as upstream RAGFS does. Where a lock is stored
+// depends on `pathlock.provider`:
+// - `filesystem`: in a lock file, if other processes can reach the mount; otherwise only in memory.
+// - `memory`: only in memory.
+// - `cache`: in Redis. Such a lock creates no directories.
+// OpenViking relies on the directories that upstream creates for its lock files (lock_directories.h). A lock that is
+// only in memory therefore creates them too.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -41,7 +47,8 @@ class ClientLocks {
                                         ClientOp op = ClientOp::write, bool make_parents = true);
 
  private:
-  // Upstream creates the directory of the lock file, so it is created even where no such file is written.
+  // Creates the directory that would contain the lock file of a lease that is only in memory.
+  // Errors: an ancestor is a file; a timeout or network error while creating directory markers.
   ClientResult<void> make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir);
 
   MountTable& table_;

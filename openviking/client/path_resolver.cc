@@ -93,6 +93,7 @@ ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, Reso
     if (!parsed) return reject(text, op);
     location.owned = parsed->text();
     location.path = PathView::from_normal(location.owned);
+    // Path::parse() collapses repeated slashes. Upstream rejects them at the start and directly after the mount path.
     if (text.starts_with("//")) {
       auto root = table_.mount_of(PathView());
       if (!root) return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));

@@ -1,5 +1,7 @@
 // probe_openviking(): asks the installed OpenViking which ragfs_python module it loads, for `ragfs doctor`.
 //
+// OpenViking ships a copy of upstream's module ("bundled"). It prefers a ragfs_python package that is installed
+// separately, such as ours.
 // The answer depends on OpenViking's Python environment, so the probe runs that environment's interpreter.
 // Thread safety: not synchronized.
 #pragma once

@@ -18,6 +18,7 @@ namespace {
 // ensure_parent_dirs() starts again if an ancestor is removed concurrently.
 constexpr int kMaxEnsureParentAttempts = 4;
 
+// Creates `dir` and its missing ancestors. `call` collects the ResultFlags of each mkdir().
 Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
   if (dir.is_root()) return {};
   Result<FileInfo> info = fs.stat(call.ctx, dir);
@@ -33,6 +34,7 @@ Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_
   return info ? Result<void>{} : std::unexpected(std::move(info.error()));
 }
 
+// A source for tree walks that calls read_dir() for each directory and does not prefetch.
 DirectorySource listings_of(FileSystem& fs, const Context& ctx) {
   return {[&fs, &ctx](PathView dir) { return fs.read_dir(ctx, dir); }, {}};
 }

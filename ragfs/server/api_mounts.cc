@@ -47,7 +47,8 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
                                  dump(Json(path.text())), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
-    // Backups are not supported. Pass the key through, so that the parser's error explains this.
+    // Upstream's `backups` (replication to other backends) is not supported. Pass the key with a placeholder value, so
+    // that the parser's error explains this.
     const auto yaml = key == "backups" ? Result<std::string>("[]") : config_value(key, value);
     if (!yaml) return std::unexpected(yaml.error());
     text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
@@ -85,6 +86,7 @@ HttpResponse mount(Services& services, Call& call) {
         "clients may not mount directories, buckets or databases; use the server's configuration file, or set "
         "server.allow_local_mounts");
   }
+  // Excludes writes and handle calls below the path. lock_trees() takes two subtrees for renames; here both are equal.
   const auto lock = services.handles.lock_trees(*path, *path, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   const auto done = services.instance.mount(*parsed);

@@ -40,6 +40,7 @@ class ConditionProbe {
       const Result<S3Response> response = put(condition);
       if (!response) return std::unexpected(response.error());
       if (response->status == 412) return {};
+      // The same PUT succeeded without the condition, so a 400 is taken as a rejection of the header.
       if (response->is_not_implemented() || response->status == 400) break;
       if (!response->ok()) return std::unexpected(error_of(*response, "PUT " + key_, endpoint_.config));
     }

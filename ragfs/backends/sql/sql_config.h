@@ -19,9 +19,10 @@ struct SqlConfig {
   sql::ServerAddress server;          // other databases; busy_timeout_ms overrides its lock_timeout_ms
   int64_t busy_timeout_ms = 5'000;    // maximum wait for a lock held by another writer
   int64_t pool_size = 8;              // maximum number of connections
-  uint64_t max_file_bytes = 5 << 20;  // larger files are rejected; those over 5 MiB are stored in parts
+  uint64_t max_file_bytes = 5 << 20;  // maximum file size; if raised, files over 5 MiB are stored in parts
 
-  // The minimum; a server's settings are never lowered. traits().durability reports what the database provides.
+  // The requested durability. A server that is configured for more keeps its settings. traits().durability reports
+  // what the database actually provides.
   Durability durability = Durability::sync;
 
   // Errors: config, naming the field, its value and what is allowed.

@@ -49,10 +49,11 @@ class Mutation {
   MutationRecorder& recorder_;
   CacheWriter& writer_;
   MutationPlan plan_;
-  std::optional<MutationGate::Pass> pass_;
+  std::optional<MutationGate::Pass> pass_;  // counts this mutation as running, so that a shutdown can wait for it
   std::optional<PathLockTable::Held> lock_;
   State state_ = State::idle;
-  bool overlaps_late_call_ = false;  // an earlier call on one of the files timed out and may still take effect
+  // An earlier call on one of the files timed out and may still overwrite it. publish() then stores no values.
+  bool overlaps_late_call_ = false;
   MutationStart start_;
   MutationCommit commit_;
 };

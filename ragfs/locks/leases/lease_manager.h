@@ -1,9 +1,16 @@
 // LeaseManager: the path locks of one Instance: leases, handoffs, and the automatic lock of each mutation.
 //
-// exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
-// or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
-// owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
-// A lease is held until it is released.
+// An exact lock covers one path. A tree lock covers a path and everything below it. Each lock has an owner: an ID that
+// is generated for an acquisition and is not tied to a thread. Two locks conflict if their owners differ and some path
+// is covered by both. The requests of one call are granted together or not at all.
+//
+// A lease is a set of locks that is held across calls, until release(). A new lease may join the owner of an existing
+// one, so that the two do not conflict. A lease is "lost" if its tokens (see below) expire and another process takes
+// the locks. An "owned" LeaseRef gives full control of a lease; a "borrowed" one only allows operations under it.
+//
+// A handoff transfers a lease to another thread or process without releasing its locks. The holder sends the receiver a
+// LockHandoff, built from describe(), and calls hand_off(). The lease is then "parked": locked, but not usable. The
+// receiver calls adopt() and gets a new lease with the same owner and locks. Only one adoption per handoff succeeds.
 //
 // An in-memory table excludes the other owners in this process. With a LeaseStore, a lock also needs a token: a value
 // in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
@@ -38,18 +45,18 @@ class LeaseStore;
 struct LeaseRef {
   std::string lease_ref;  // ID of the lease; enough to run operations under it
   std::string owner_id;
-  std::string ownership_ref;  // secret needed to release, refresh or hand off; "" if borrowed and in a handoff
-  std::vector<std::string> lock_paths;
-  std::vector<LockRequest> covered;
+  std::string ownership_ref;            // secret needed to release, refresh or hand off; "" in a borrowed reference
+  std::vector<std::string> lock_paths;  // the lock_path of each element of `covered`
+  std::vector<LockRequest> covered;     // the locks of the lease
 };
 
 struct LockReport {
-  uint64_t active = 0;
-  uint64_t waiting = 0;
-  uint64_t stale_removed = 0;
-  uint64_t conflicts_total = 0;
-  uint64_t descendant_scans = 0;
-  uint64_t descendant_scan_ns = 0;
+  uint64_t active = 0;                  // current leases, including parked ones; automatic locks are not counted
+  uint64_t waiting = 0;                 // threads now waiting in acquire() or hold()
+  uint64_t stale_removed = 0;           // expired tokens that this process has removed
+  uint64_t conflicts_total = 0;         // acquisitions that failed because of a conflict
+  uint64_t descendant_scans = 0;        // searches of the in-memory table for locks below a requested tree
+  uint64_t descendant_scan_ns = 0;      // their total duration
   std::vector<LockConflict> conflicts;  // the most recent kMaxConflicts
 };
 
@@ -94,6 +101,8 @@ class LeaseManager {
     std::string owner_;
     std::vector<LockRequest> requests_;
   };
+  // Takes the locks for a new owner without creating a lease. Waits like acquire().
+  // Errors: lock_conflict; those of LeaseStore::acquire().
   Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
 
   // Errors of the following: invalid_argument `owned lease capability does not match ref 'R'`.
@@ -103,17 +112,18 @@ class LeaseManager {
                                 const std::vector<std::string>& lock_paths);
   // Renews the lease. Returns false if it was lost; another process may have held its locks since.
   Result<bool> refresh(std::string_view lease_ref, std::string_view ownership_ref);
-  // Returns a borrowed reference to the lease.
+  // Returns a borrowed reference to the lease: a LeaseRef without its ownership_ref.
   Result<LeaseRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
   // Parks the lease. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
+  // Takes over a lease that this or another process has handed off. The result has a new lease_ref and ownership_ref.
   // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
   Result<LeaseRef> adopt(const LockHandoff& handoff);
 
   // Checks that the lease covers `requests` and that no other process has taken its locks.
   // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
   Result<void> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
-  // Whether an exact lock of `path` would conflict.
+  // Whether an exact lock of `path` would conflict. With `ignore_stale`, expired tokens do not count.
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
   void stop_renewal();
@@ -139,8 +149,11 @@ class LeaseManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     bool parked = false;  // handed off and not yet adopted
-    bool adopted = false;  // created by adopt(), or already the source of an adoption
+    // Prevents a second adoption of one handoff: adopt() rejects a lease with this flag unless it is parked. adopt()
+    // sets the flag on both the lease that it takes over and the lease that it creates.
+    bool adopted = false;
     // Whether its locks are in held_. False while the lease is parked and its tokens alone exclude other owners.
+    // Another process may adopt and release a parked lease, and entries in held_ would then cause false conflicts.
     bool in_table = true;
     bool busy = false;  // a release, handoff or adoption is updating its tokens
   };

@@ -35,7 +35,8 @@ class LeaseStore {
   virtual Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) = 0;
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
   virtual void release(const Requests& requests, const std::string& owner) = 0;
-  // Whether a lock of `path` alone, without its subtree, would conflict with a token.
+  // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens
+  // do not count.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
   // The number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;

@@ -24,13 +24,14 @@ struct DiskHit {
   Bytes value;
   uint64_t generation = 0;
   int64_t expires_at_ms = 0;  // Unix time; 0 = never
-  uint8_t flags = 0;
-  uint8_t hits = 0;  // including this one
+  uint8_t flags = 0;          // DiskRecord::flags
+  uint8_t hits = 0;           // including this one
 };
 
 class DiskReader {
  public:
-  // Starts the read threads. `reclaimer` is only woken, to run a probe after bad reads.
+  // Starts the read threads. After several consecutive bad reads (I/O errors, short reads or corrupt records), the
+  // reader wakes `reclaimer`, whose thread then tests the disk (disk_prober.h). `reclaimer` has no other use here.
   DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
              DiskIndex& index, BucketSet& buckets, DiskProber& prober, Reclaimer& reclaimer);
 
@@ -45,6 +46,7 @@ class DiskReader {
 
   ReadPool::Outcome submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
                            Deadline deadline);
+  // Whether reads are in flight but none has completed recently (read_progress.h).
   bool stalled();
   void read_blocking(Request& request);
   std::optional<DiskHit> validate(Request& request, std::string_view key);

@@ -22,9 +22,10 @@ namespace ragfs {
 
 class ShardSet {
  public:
-  // Opens all directories. An unusable directory is logged and skipped.
+  // Opens all directories. An unusable directory is logged and gets a shard without a disk, which stores nothing.
   ShardSet(std::vector<DiskShard::Config> configs, std::shared_ptr<DiskShard::Shared> shared, PosixFiles& files);
 
+  // Never returns nullptr, but the shard may be out of service.
   std::shared_ptr<DiskShard> for_key(uint64_t hash) const;
   std::vector<std::shared_ptr<DiskShard>> all() const;
 
@@ -52,6 +53,8 @@ class ShardSet {
   };
 
   Result<Slot*> find(std::string_view directory) const;
+  // Replaces the slot's shard if it is fenced or has no disk. Does nothing if the shard is usable.
+  // Errors: would_block (draining or suspended), unavailable (the disk cannot be opened, or the set is closed).
   Result<void> reopen(Slot& slot, Deadline deadline);
   // Returns false if the set is closed.
   bool replace(Slot& slot, std::shared_ptr<DiskShard> shard);
