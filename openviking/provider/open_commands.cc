@@ -25,6 +25,7 @@ Result<void> reject_unused_parameters(const Config& config) {
   const bool needs_ttl = cache.mooncake.may_resurrect || !cache.mooncake.ssd_dir.empty();
   for (const std::string& path : changed_keys(config)) {
     const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
+    // These settings belong to RAGFS's Redis provider. RedisCommands sends OpenViking's keys and commands unchanged.
     const bool is_coherence_setting = key == "redis.key_prefix" || key == "redis.hash_tag" ||
                                       key == "redis.default_ttl_seconds" || key == "redis.read_from_replica" ||
                                       key.starts_with("redis.wait_");
@@ -44,7 +45,8 @@ bool runs_in_process(const CacheConfig& cache) {
   return cache.provider == "embedded";
 }
 
-// A provider with local disks records their mount points in the default state directory.
+// A provider with local disks records their mount points in the default state directory, to detect a disk that is no
+// longer mounted (mount_check.h).
 CacheConfig with_state_dir(CacheConfig cache) {
   if (cache.embedded.disk.directories.empty() && cache.mooncake.ssd_dir.empty()) return cache;
   const StateDir directory(StateDir::default_path(cache.name_space));
@@ -62,6 +64,7 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   if (auto used = reject_unused_parameters(*config); !used) return std::unexpected(used.error());
   const CacheConfig& cache = config->cache;
   const int64_t timeout_ms = cache.redis.command_timeout_ms.value_or(cache.operation_timeout_ms.value_or(kTimeoutMs));
+  // Redis is not opened as a CacheProvider, so that keys and values equal those of OpenViking's built-in provider.
   if constexpr (feature::kRedis.built) {
     if (cache.provider == "redis") {
       auto client = open_redis_client(cache);

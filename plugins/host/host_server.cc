@@ -24,6 +24,7 @@ void HostServer::run() {
   std::vector<std::jthread> threads;
   threads.reserve(config_.workers);
   for (uint32_t i = 0; i < config_.workers; ++i) threads.emplace_back([this] { work(); });
+  // The destructor of `threads` waits for the workers.
 }
 
 void HostServer::stop() {
@@ -106,6 +107,7 @@ void HostServer::handle_gets(std::vector<Request*>& gets) {
     all.insert(all.end(), items.begin(), items.end());
     timeout_ms = std::max(timeout_ms, request->header.timeout_ms);
   }
+  // call() returns true after an engine failure. Each item has its own status, so the status of the reply is always OK.
   record_outcome(plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms)));
   const std::string message = plugin_.last_error();
   size_t offset = 0;

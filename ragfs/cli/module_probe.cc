@@ -15,7 +15,8 @@
 namespace ragfs::cli {
 namespace {
 
-// Prints one JSON object as its last line.
+// Prints one JSON object as its last line. The alarm kills an interpreter that hangs. An installed module is reported
+// only if OpenViking uses it, which the script detects by comparing the two RAGFSBindingClient classes.
 constexpr std::string_view kProbeScript = R"python(
 import json, signal, sys
 signal.alarm(60)

@@ -97,7 +97,7 @@ HttpResponse read_many(Services& services, Call& call) {
     if (errors[i]) {
       add_error(services, call, entry, *errors[i]);
     } else if (const Result<Bytes>& content = contents[next++]; content) {
-      add_name(entry, "data", content->view());
+      add_name(entry, "data", content->view());  // also adds "data_b64" if the content is not UTF-8
     } else {
       add_error(services, call, entry, content.error());
     }

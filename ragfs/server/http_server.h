@@ -15,9 +15,11 @@ namespace ragfs::server {
 
 class HttpServer {
  public:
-  // `instance` must outlive the server. Errors: already_exists if the address is in use; config if it cannot be bound,
-  // if it is not a loopback address and tokens or TLS are missing, or if a configured file cannot be read.
+  // `instance` must outlive the server. `version` is the program version that the status routes report.
+  // Errors: already_exists if the address is in use; config if it cannot be bound, if it is not a loopback address and
+  // tokens or TLS are missing, or if a configured file cannot be read.
   static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version);
+  // Calls stop() with no time to wait.
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;
   HttpServer& operator=(const HttpServer&) = delete;

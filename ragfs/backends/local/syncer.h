@@ -29,7 +29,8 @@ class Syncer {
 
   // Flushes contents and metadata. fdatasync would omit the times, from which the file's version is derived.
   int sync_file(int fd);
-  // Returns one result per descriptor. `fds` must be in the order in which they were opened.
+  // Returns one result per descriptor. `fds` must be in the order in which they were opened: syncfs is called on
+  // the first one, and reports only the write errors since that descriptor was opened.
   std::vector<int> sync_files(std::span<const int> fds);
   // For a file or directory on `device` that this user cannot open: flushes the root's whole file system.
   // Returns -EACCES if the root is on another device or is unreadable too.
@@ -55,12 +56,13 @@ class Syncer {
 
   // Waits for at most two fsyncs: the one in progress and the next.
   int sync_directory(int fd, Inode inode);
-  // Returns false if syncfs is unsuitable for `fds` or failed.
+  // Returns false if `fds` are too few or not on one local file system, or if syncfs failed.
   bool try_syncfs(std::span<const int> fds);
 
   PosixFiles& files_;
   const int root_fd_;
   GroupCommit group_;
+  // Resets group_ in a child of fork(), where the threads that hold its mutex or run its fsyncs do not exist.
   const ForkGuard fork_guard_{[this] { abandon(&group_); }};
 };
 

@@ -167,7 +167,7 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
   const uint64_t old_size = node.content.size();
   const uint64_t new_size = data.empty() ? old_size : std::max(old_size, start + data.size());
   if (auto fits = check_capacity(old_size, new_size, 0, path); !fits) return fits;
-  MemContent changed = node.content;
+  MemContent changed = node.content;  // shares the buffer (copy-on-write)
   if (!changed.write_at(start, data)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   set_content(node, std::move(changed));
   return {};
@@ -255,6 +255,7 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
   if (flag == WriteFlag::create_new && existing != nullptr) return fail_at(ErrorCode::already_exists, path);
   const bool may_create = flag == WriteFlag::create || flag == WriteFlag::create_new;
   if (whole_file) {
+    // Check the node and its content together, so that a write that does not fit leaves no empty file.
     const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
     const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;
     auto fits = check_capacity(old_bytes, data.size() + name_bytes, 0, path);

@@ -12,6 +12,7 @@ namespace {
 constexpr size_t kMaxSavedRecords = 1 << 16;  // more than fit into a clean marker
 
 // Adds `by_ns` to the expiry of unknown-put marks: the table uses monotonic time, and a saved state wall-clock time.
+// The values 0 (not marked) and INT64_MAX (never expires) are kept. A shifted expiry is at least 1, so it stays a mark.
 DomainState shift_marks(DomainState state, int64_t by_ns) {
   for (std::vector<RecordSnapshot>* records : {&state.paths, &state.subtrees}) {
     for (RecordSnapshot& record : *records) {
@@ -43,6 +44,7 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
       read_executor_(config_.batch_width) {
   if (start.resumed) table_.resume(shift_marks(*start.resumed, -clock_.wall_offset_ns()));
   watch_provider(start);
+  // Without an active epoch, the provider and the near cache must reject all calls. EpochState::begin() enables them.
   if (epochs_.is_bypassed()) tiers_.detach();
   worker_.start();
   if (config_.prefetch.enabled || config_.warm_on_start) {
@@ -53,6 +55,7 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
 
 CoherenceDomain::~CoherenceDomain() {
   fork_guard_ = ForkGuard();
+  // Removing a listener waits until it has finished running. In a child of fork(), its thread no longer exists.
   if (in_child()) return;
   provider().provider().watch_incarnation({});
   provider().provider().watch_reconnect({});
@@ -66,12 +69,14 @@ void CoherenceDomain::watch_provider(const DomainStart& start) {
     if (rule_enabled(Rule::kEpochOnIncarnation)) epochs_.renew();
   };
   guarded.provider().watch_incarnation(on_new_incarnation);
+  // The GuardedProvider compares with the incarnation that it was given when the epoch began. Without an EpochSource
+  // (tests and tools), EpochState::renew() does not pass one, so only the provider's own report is used.
   if (start.epoch_source == nullptr) return;
   guarded.watch_incarnation(on_new_incarnation);
   const auto on_reconnect = [source = start.epoch_source] { source->provider_reconnected(); };
   guarded.watch_reconnect(on_reconnect);
   guarded.provider().watch_reconnect(on_reconnect);
-  guarded.attach(start.incarnation);
+  guarded.attach(start.incarnation);  // sets the incarnation that responses are expected to come from
 }
 
 void CoherenceDomain::abandon_in_child() noexcept {

@@ -40,7 +40,8 @@ struct LockedTree {
 
 struct GrantedLock {
   LockKind kind = LockKind::shared;
-  // Why other writers might not see the lock; empty if they do. If it is set, `kind` is shared.
+  // Why other writers might not see the lock: the data is on a network or FUSE file system, or a required directory
+  // cannot be locked. Empty if they see it. If it is set, `kind` is shared.
   std::string problem;
 };
 

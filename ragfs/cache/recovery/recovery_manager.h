@@ -7,8 +7,12 @@
 // 4. admit() updates the last-writer record before the first mutation, so that no older clean marker can be used.
 // 5. close() drains fills, mutations and deletes, and then writes the clean marker.
 //
-// The epoch pointer, the marker and the thread are needed only if the provider's entries survive a restart. The locks
-// and the last-writer record are maintained even if the cache is off.
+// The epoch pointer, the marker and the thread are needed only if the provider's entries survive a restart. They are
+// not used with RecoveryConfig::shared, which revalidates every hit. The locks and the last-writer record are
+// maintained even if the cache is off.
+//
+// If the epoch pointer shows another writer, this run is "superseded": it bypasses the cache until rejoin().
+// epoch_monitor.h lists the stages of a run.
 // Thread-safety: all methods may be called from any thread. Call start() and attach() once, in this order, before any
 // method except lock_backend().
 #pragma once
@@ -38,10 +42,13 @@ class RecoveryManager final : public EpochSource {
   RecoveryManager(const RecoveryManager&) = delete;
   RecoveryManager& operator=(const RecoveryManager&) = delete;
 
-  // Locks a backend that will be cached. The lock is shared, so that every hit must be revalidated, if `preferred` is
-  // shared, if other processes write the backend, or if they might not see the lock; `problem` receives the reason for
-  // the last case. Errors: read_only, naming the holder (before attach(), this also turns the cache off); transient
-  // errors of IdentityLocks::acquire().
+  // Takes the writer lock of a backend that will be cached, and returns the kind that was granted. With the exclusive
+  // lock, hits need no backend call. With a shared lock, the caller must revalidate every hit. The lock is shared if:
+  // - `preferred` is shared, or RecoveryConfig::shared is set;
+  // - another process holds a shared lock, which means that it writes the backend; or
+  // - other writers might not see the lock, as on a network file system. `problem` then receives the reason.
+  // Errors: read_only if another process holds the exclusive lock (the message names it; before attach(), this also
+  // turns the cache off); transient errors of IdentityLocks::acquire().
   Result<LockKind> lock_backend(const LockedTree& tree, LockKind preferred = LockKind::exclusive,
                                 std::string* problem = nullptr);
   // Returns the initial state for the domain. If the provider is unreachable, the cache starts bypassed.
@@ -52,10 +59,12 @@ class RecoveryManager final : public EpochSource {
   // True if the cache is disabled, or another process holds one of the initial backends.
   bool off() const { return config_.off || locked_out_.load(); }
 
+  // These four methods implement EpochSource; see epoch_source.h.
   uint64_t next_epoch() override;
   void provider_reconnected() override { monitor_.on_provider_reconnected(); }
   Result<void> admit(const BackendDomain& backend) override;
-  // A child of fork() may write only if its parent does not use the cache. It then acts as a separate writer.
+  // A child of fork() cannot invalidate its parent's cache, so it may write only if that cache is disabled or closed.
+  // It then acts as a separate writer and takes its own lock.
   Result<void> admit_in_child(const BackendDomain& backend) const override;
 
   // Invalidates all entries and waits for the next epoch. Errors: unavailable (off, superseded or closed), timeout.
@@ -74,6 +83,7 @@ class RecoveryManager final : public EpochSource {
 
  private:
   bool uses_epoch_pointer() const { return config_.persistent_entries && !config_.shared && !off(); }
+  // Makes the next mutation of each backend call admit() again. Requires steps_.
   void revoke_admissions();
   Result<bool> write_marker(Deadline deadline);
   std::string unavailable_reason(RecoveryStage stage) const;

@@ -19,8 +19,8 @@ class WriterLocks {
   // outlive this object.
   WriterLocks(std::string lock_dir, const StateDir& state_dir);
 
-  // Locks a backend that will be cached. If `preferred` is exclusive but other processes write the backend, takes a
-  // shared lock instead. The caller must check the kind that was granted.
+  // Locks a backend that will be cached. If `preferred` is exclusive but another process holds a shared lock, or
+  // GrantedLock::problem is set, takes a shared lock instead. The caller must check the kind that was granted.
   // Errors: read_only if another process holds the exclusive lock (the message names it); other errors of
   // IdentityLocks::acquire().
   Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);

@@ -70,6 +70,7 @@ bool is_ip_address(const std::string& host) {
   return ::inet_pton(AF_INET, host.c_str(), &ipv4) == 1 || ::inet_pton(AF_INET6, host.c_str(), &ipv6) == 1;
 }
 
+// Sets the name that the server's certificate must match. A host name is also sent as SNI, which forbids IP addresses.
 bool set_expected_name(SSL* ssl, const std::string& name) {
   if (is_ip_address(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name.c_str()) == 1;
   return SSL_set_tlsext_host_name(ssl, name.c_str()) == 1 && SSL_set1_host(ssl, name.c_str()) == 1;
@@ -138,6 +139,7 @@ TlsStream::~TlsStream() {
   SSL_free(ssl_);
 }
 
+// Reads errno and the thread's OpenSSL error queue, so the caller must clear both before its OpenSSL call.
 Result<TlsStream::Progress> TlsStream::to_progress(int result, std::string_view operation) {
   if (result > 0) return Progress{static_cast<size_t>(result), Want::nothing};
   const int sys_errno = errno;

@@ -1,9 +1,10 @@
 // MountCheck: detects that a cache directory is no longer on the file system of its disk.
 //
 // When a disk is unmounted, its mount point remains as an empty directory of the enclosing file system. A cache would
-// accept that directory and fill the wrong disk. So each check records the mount point that the directory is on, and
-// fails if a recorded mount point between the directory and its present one is not mounted. Mount points are compared
-// by path, not by device, so a replacement disk is accepted.
+// accept that directory and fill the wrong disk. So each check records the mount point that the directory is on. A
+// later check walks up from the directory to its present mount point, and fails if it passes a recorded one. For
+// example, a check of /mnt/ssd/cache records /mnt/ssd. After an unmount the directory is on /, and the walk to / passes
+// /mnt/ssd. Mount points are compared by path, not by device, so a replacement disk is accepted.
 //
 // A record is a file in the state directory, named after a hash of the mount point. Its content is never read.
 //

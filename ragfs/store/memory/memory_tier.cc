@@ -15,7 +15,7 @@ namespace {
 constexpr uint64_t kMaxExpiryMs = (uint64_t{1} << 40) - 1;
 constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // in smaller shards, eviction would be nearly random
 constexpr uint64_t kMinShardObjects = 64;
-constexpr uint64_t kMinEntryBytes = 96;
+constexpr uint64_t kMinEntryBytes = 96;  // assumed entry size, to estimate the maximum size of a hash table
 constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
 constexpr size_t kMaxVictims = 8;          // per acquisition of a shard's lock
 constexpr size_t kScansPerShard = 64;      // for an eviction restricted to one owner
@@ -238,6 +238,7 @@ Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeTracke
   MemoryShard::Linked linked;
   {
     const SpinLockGuard guard(shard.lock());
+    // The first check only saves work. This check and the link are atomic with respect to a put or erase of the key.
     if (!changes.changed_since(item.hash, ticket)) linked = shard.link_locked(entry);
   }
   const bool stored = finish_link(linked, entry, item.key, bytes).has_value();
@@ -436,8 +437,8 @@ size_t MemoryTier::take_victims(uint64_t want_bytes, std::span<Entry*> victims) 
   return 0;
 }
 
-// Stays on one shard for several scans. Each scan moves other owners' entries to the head of the queue, where the next
-// scans do not see them again, so the amortized cost per put is small.
+// Stays on one shard for several scans. Scans start at the tail of a queue and move other owners' entries to its head,
+// so the next scans do not see them again and the amortized cost per put is small.
 size_t MemoryTier::take_owner_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims) {
   const uint64_t now = now_ms();
   const uint64_t first = next_victim_.fetch_add(1, std::memory_order_relaxed);
@@ -451,6 +452,7 @@ size_t MemoryTier::take_owner_victims(std::string_view key, uint64_t want_bytes,
 }
 
 size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
+  // Taken before the victims are unlinked, so that the sink can discard a victim whose key is put or erased meanwhile.
   const uint64_t ticket = config_.sink == nullptr ? 0 : config_.sink->before_eviction();
   std::array<Entry*, kMaxVictims> victims;
   size_t count = 0;
