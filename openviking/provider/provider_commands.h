@@ -17,7 +17,8 @@
 
 namespace ragfs::openviking {
 
-// Exclusive locks on key hashes. No mutex is held while a key is locked.
+// Exclusive locks on key hashes. A key is locked while its hash is in Stripe::busy. The stripe's mutex protects only
+// that list, so it is not held during provider calls.
 class KeyLocks {
  public:
   class Guard {
@@ -36,7 +37,7 @@ class KeyLocks {
   struct Stripe {
     Mutex mutex;
     CondVar released;
-    std::vector<uint64_t> busy RAGFS_GUARDED_BY(mutex);  // at most two per calling thread
+    std::vector<uint64_t> busy RAGFS_GUARDED_BY(mutex);  // at most two per thread (LMOVE locks two keys)
   };
   Stripe& stripe_of(uint64_t hash) { return stripes_[hash % stripes_.size()]; }
   void lock(uint64_t hash);
@@ -73,8 +74,8 @@ class ProviderCommands final : public Commands {
   Result<RespValue> change_list(const CacheKey& key, const Words& words);
   Result<ListValue> load_list(const CacheKey& key, int64_t& expires_at_ms);
   Result<void> store_list(const CacheKey& key, const ListValue& list, int64_t expires_at_ms);
-  Result<RespValue> add(const CacheKey& key, std::string_view delta);
-  Result<RespValue> move(const Words& words);
+  Result<RespValue> add(const CacheKey& key, std::string_view delta);  // INCRBY
+  Result<RespValue> move(const Words& words);                          // LMOVE
 
   const std::shared_ptr<CacheProvider> provider_;
   const int64_t timeout_ms_;

@@ -1,6 +1,6 @@
 // Git's objects (blobs, trees and commits) and their stored form. See gitformat-loose(5) and "Git Objects" in Pro Git.
 //
-// Errors of all functions: RuntimeError.
+// Errors are named by their Python exception class (client_error.h). Unless stated otherwise, it is RuntimeError.
 // Thread-safety: values and pure functions.
 #pragma once
 
@@ -18,6 +18,7 @@ namespace ragfs::openviking {
 // An object ID in lower-case hexadecimal.
 using Oid = std::string;
 inline constexpr size_t kOidDigits = 40;
+// True if `text` contains only hexadecimal digits, in either case. Does not check the length.
 bool is_hex(std::string_view text);
 
 struct GitObject {
@@ -52,6 +53,7 @@ struct GitEntry {
 // One directory: name -> entry.
 using GitTree = std::map<std::string, GitEntry>;
 
+// Returns a RuntimeError with the message "object store error: TEXT".
 std::unexpected<ClientError> object_store_error(std::string_view text);
 
 ClientResult<Oid> hash_object(std::string_view type, std::string_view data);

@@ -100,7 +100,7 @@ class DeterministicScheduler {
   std::optional<int> new_thread_priority_;
   std::vector<std::unique_ptr<ThreadState>> threads_;
   ThreadState* running_ = nullptr;
-  cpu_set_t saved_affinity_{};  // restored by the destructor
+  cpu_set_t saved_affinity_{};  // all threads are pinned to one CPU for speed; the destructor restores this mask
 };
 
 #endif

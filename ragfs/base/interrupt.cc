@@ -37,6 +37,7 @@ InterruptScope* InterruptScope::current() { return innermost_scope; }
 bool is_interrupted() {
   InterruptScope* const scope = innermost_scope;
   if (scope == nullptr) return false;
+  // The check may take Python's GIL, which would deadlock inside a DeferFork: os.fork() holds the GIL while it waits.
   if (!scope->interrupted() && scope->next_event_.expired() && !DeferFork::is_active()) {
     innermost_scope = nullptr;  // the check may call this library
     scope->interrupted_ = scope->check_();
@@ -54,6 +55,7 @@ bool should_abandon_wait() {
 
 Deadline next_interrupt_check(Deadline deadline) {
   const InterruptScope* const scope = innermost_scope;
+  // The check cannot run inside a DeferFork, so waking up for it would cause a busy loop.
   if (scope == nullptr || DeferFork::is_active()) return deadline;
   return Deadline::earlier(deadline, scope->next_event_);
 }
@@ -64,6 +66,7 @@ bool wait_interruptibly(CondVar& condition, Mutex& mutex, Deadline deadline) {
   } else if (innermost_scope == nullptr || deadline.expired()) {
     return false;
   }
+  // The check is due, or the grace period has ended. The check must run with no mutex held.
   mutex.unlock();
   const bool abandon = should_abandon_wait();
   mutex.lock();

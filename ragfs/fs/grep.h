@@ -22,9 +22,9 @@ struct GrepSource {
 
 struct GrepStyle {
   bool skip_hidden = false;      // files and directories whose name starts with '.', below the root
-  bool skip_binary = false;      // LineSearchOptions::skip_binary
+  bool skip_binary = false;      // files that contain a NUL byte; see LineSearchOptions in line_search.h
   bool ignore_files = false;     // rules of .gitignore and .ignore at and below the root
-  bool decode_bom = false;       // LineSearchOptions::decode_bom
+  bool decode_bom = false;       // decode UTF-16 that has a byte order mark, and drop a UTF-8 mark
   bool skip_unreadable = false;  // skip unreadable files and directories even without GrepOptions::on_unreadable
 
   static GrepStyle everything() { return {}; }

@@ -37,6 +37,7 @@ constexpr size_t kMaxRecycledEntries = 16;
 struct Group;
 struct Node;
 
+// An element of one of the lists of `node`. It represents a request of `group`.
 struct Link {
   Link* prev = nullptr;
   Link* next = nullptr;
@@ -78,14 +79,14 @@ struct Node {
   }
 };
 
-// One request of a batch. `chain` runs from the root to the request's own node.
+// One request of a batch.
 struct Entry {
   PathLockKind kind = PathLockKind::exact;
-  Link at;
-  std::vector<Link> chain;
+  Link at;                  // in the list for `kind` at the request's own node
+  std::vector<Link> chain;  // in the `below` list of each node from the root to the request's own node
 };
 
-// A batch of requests that are granted together.
+// A batch: the requests of one acquire(), which are granted together. PathLockTable::Batch is the same structure.
 struct Group {
   uint64_t ticket = 0;
   bool granted = false;

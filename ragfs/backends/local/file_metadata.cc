@@ -81,12 +81,13 @@ bool have_same_inode_flags(PosixFiles& files, int a_fd, int b_fd) {
 }  // namespace
 
 mode_t mode_after_write(mode_t mode) {
+  // As in Linux, set-group-ID is kept without group execute permission, because it then grants no privilege.
   const mode_t dropped = (mode & S_IXGRP) != 0 ? S_ISUID | S_ISGID : S_ISUID;
   return mode & kPermissionBits & ~dropped;
 }
 
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
-  const OwnedFd old = open_entry(files, target.entry, O_RDONLY);
+  const OwnedFd old = open_entry(files, target.entry, O_RDONLY);  // on failure, get() is a negated errno
   if (!old && old.get() != -ENOENT) return old.get();  // a concurrent removal does not fail the write
   if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
   struct stat temp = {};

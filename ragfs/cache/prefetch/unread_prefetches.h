@@ -1,7 +1,7 @@
 // UnreadPrefetches: the set of prefetched entries that have not been read yet, for counting prefetch hits and waste.
 //
-// An entry is removed exactly once: by its first reader, by a newer entry of its bucket, or by expiry. Paths are
-// represented by hashes; a collision only causes a miscount.
+// The set is a hash table with kWays slots per bucket. An entry is removed exactly once: by take(), by a newer entry
+// that needs its slot, or by expiry. An `id` is a hash of the path and kind; a collision only causes a miscount.
 // Bounds: kBuckets * kWays entries.
 // Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
@@ -40,8 +40,8 @@ class UnreadPrefetches {
  private:
   static constexpr size_t kBuckets = 8'192;
   static constexpr size_t kWays = 4;
-  // A word is {ID tag : 28 | reason : 3 | marked : 1}, or 0 if free. Every hit reads a bucket, so the table is kept
-  // small (128 KiB).
+  // A word is {ID tag : 28 | reason : 3 | marked : 1}, or 0 if free; add() ignores an ID whose tag is 0. Unless the set
+  // is empty, every cache hit reads a bucket, so the table is kept small (128 KiB).
   static constexpr uint32_t kMarked = 1;
   static constexpr uint32_t kTagMask = ~uint32_t{2 * Note::kReasons - 1};
   using Words = std::array<std::atomic<uint32_t>, kWays>;

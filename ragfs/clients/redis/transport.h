@@ -27,11 +27,13 @@ class Transport {
   Transport(const Transport&) = delete;
   Transport& operator=(const Transport&) = delete;
 
+  // Errors of these two: timeout; unavailable, also if the server has closed the connection.
   Result<void> write_all(std::string_view bytes, Deadline deadline);
   // Reads at least one byte. Set `expect_wait` if data has probably not arrived yet. The call then starts with poll(),
   // which avoids a recv() that would find nothing.
   Result<size_t> read_some(std::span<char> to, bool expect_wait, Deadline deadline);
-  // Returns false if the server has closed the connection or sent unsolicited data. Does not block.
+  // Returns false if the server has closed the connection or, without TLS, has sent unsolicited data.
+  // Does not block.
   bool looks_alive() const;
   void shut_down() noexcept;
   const std::string& server() const { return server_; }

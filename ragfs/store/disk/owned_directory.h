@@ -4,7 +4,8 @@
 // previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
 // There are two random IDs (OwnerRecord). `store` ties buckets and tombstones to this directory. `incarnation` changes
-// whenever tombstones may have been lost.
+// whenever tombstones may have been lost, as after an unclean shutdown. Deleted objects could then reappear, so a new
+// incarnation makes the cache begin a new epoch.
 //
 // Thread-safety: one thread at a time.
 #pragma once
@@ -49,8 +50,8 @@ class OwnedDirectory {
   Result<void> write(DiskIo& io);
 
   OwnedFd lock_;
-  ForkGuard lock_guard_;
-  pid_t locked_by_ = 0;
+  ForkGuard lock_guard_;  // a child of fork() loses its copy of lock_
+  pid_t locked_by_ = 0;   // only this process may unlock
   OwnerRecord owner_;
   bool was_clean_ = false;
 };

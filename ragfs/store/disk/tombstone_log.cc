@@ -71,6 +71,8 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   pending_.push_back(tombstone);
   const uint64_t sequence = ++appended_;
   changed_.notify_all();
+  // Wait for the write, unless an append has timed out and its tombstone is still unwritten (written_ < overdue_).
+  // A timeout here sets overdue_, which ends this loop and the waits of all other appends.
   while (written_ < sequence && written_ >= overdue_ && !abandoned_) {
     if (changed_.wait_until(mutex_, deadline) || written_ >= sequence) continue;
     overdue_ = sequence;

@@ -39,7 +39,8 @@ class TombstoneLog {
   // existing buckets must first be quarantined (renamed to `*.bad`, see bucket_files.h). Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
-  // Returns true once the tombstone is written. Otherwise it stays pending and is written later.
+  // Returns true once the tombstone is written. After a timeout it stays pending and is written later. It is dropped,
+  // and counted in failures(), if too many are pending or the log is closed or abandoned.
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
   // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);

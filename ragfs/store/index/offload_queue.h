@@ -1,4 +1,5 @@
-// OffloadQueue: the objects that are waiting for, or being written to, one disk. Each is called a task.
+// OffloadQueue: the objects that are waiting for, or being written to, one disk. An object is passed as a DiskRecord
+// ("record"). Its stay in the queue is called a task.
 //
 // An object stays here, and is readable, from its eviction from memory until its bucket is in the index. The queue owns
 // a copy of the value. It holds one task per hash and is limited in bytes and in records.
@@ -58,7 +59,7 @@ class OffloadQueue {
   size_t complete(const std::vector<DiskRecord>& batch);
   // Ends all tasks older than `older_than_ms`, including taken ones. Returns their number.
   size_t expire(int64_t older_than_ms);
-  // Returns a taken batch to the front of the queue.
+  // Returns a taken batch to the front of the queue. Used to retry a write that failed because the disk hangs.
   void requeue(const std::vector<DiskRecord>& batch);
   // Makes take() return the queued records without waiting for a full batch.
   void request_flush();
@@ -73,6 +74,7 @@ class OffloadQueue {
   uint64_t bytes() const;
 
  private:
+  // The state of one task.
   struct Item {
     DiskRecord record;
     int64_t queued_at_ns = 0;

@@ -40,7 +40,7 @@ class Entry final : public EntryLinks, public BytesOwner {
   static constexpr uint8_t kInMain = 2;      // in the main queue instead of the small one
   static constexpr uint8_t kPreferred = 4;   // evicted later than other entries
   static constexpr uint8_t kDetached = 8;    // removed from the index while readers held it
-  static constexpr uint8_t kProbation = 16;  // prefetched and not yet requested; see s3_fifo.h
+  static constexpr uint8_t kProbation = 16;  // in the queue of prefetched entries; see s3_fifo.h
 
   Entry() = delete;
 

@@ -82,7 +82,7 @@ size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool force, cons
     Entry* victim = fifo_.evict(now_ms, force, scope);
     if (victim == nullptr) break;
     table_.remove(victim);
-    // Keep the bits that decide whether the victim is written to disk, unless it was prefetched and never requested.
+    // Keep the bits that decide whether the victim is written to disk, unless it was prefetched and never hit.
     const uint8_t kept = victim->on_probation() ? 0 : Entry::kInMain | Entry::kPreferred;
     victim->set_state(victim->state() & kept);
     out[count] = victim;

@@ -10,7 +10,7 @@ constexpr uint64_t kSmallShare = 10;   // the small queue holds 1/10 of the byte
 constexpr uint8_t kHitsToPromote = 2;  // from the small queue to the main queue
 constexpr int kMaxScanned = 64;        // entries per call
 constexpr size_t kMinGhosts = 64;
-constexpr uint64_t kProbationShare = 32;     // the probation queue holds 1/32 of the bytes
+constexpr uint64_t kProbationShare = 32;     // above 1/32 of the bytes, each eviction scans the probation queue
 constexpr uint32_t kProbationInterval = 16;  // below that share, every 16th eviction still scans it
 
 bool is_pinned(const Entry* entry) { return entry->refs() > 1; }
@@ -53,7 +53,7 @@ void S3Fifo::replace(Entry* old_entry, Entry* entry) noexcept {
 }
 
 void S3Fifo::renew(Entry* old_entry, Entry* entry) noexcept {
-  // Prefetching an object that was already requested does not put it back on probation.
+  // Prefetching an object that is already in the small or main queue does not put it back on probation.
   if (!old_entry->on_probation()) entry->set_state(entry->state() & ~Entry::kProbation);
   if (old_entry->in_main()) entry->set_state(entry->state() | Entry::kInMain);
   entry->set_frequency(old_entry->frequency());
@@ -90,7 +90,7 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
     const uint8_t frequency = entry->frequency();
     if (is_expired(entry, now_ms) || (frequency == 0 && !is_pinned(entry))) return entry;
     entry->set_state(entry->state() & ~Entry::kProbation);
-    entry->set_frequency(frequency == 0 ? 0 : frequency - 1);  // the first request counts as the insertion
+    entry->set_frequency(frequency == 0 ? 0 : frequency - 1);  // the first hit counts as the insertion
     insert(entry);
   }
   return nullptr;
