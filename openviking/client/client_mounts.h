@@ -1,6 +1,6 @@
 // ClientMounts: mount() and unmount() of the Python module, with the checks, warnings and errors of upstream RAGFS.
 //
-// The Instance builds the mounts.
+// This class converts arguments and errors. Instance::attach() builds the layers of a mount.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -40,6 +40,7 @@ class ClientMounts {
  private:
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
+  // Starts the cache if necessary, adds the mount to the Instance and logs its warnings. Returns the same as mount().
   ClientResult<std::string> attach(const OpenedMount& mount);
 
   Instance& instance_;

@@ -43,8 +43,8 @@ GitChanges changes_between(const GitFiles& before, const GitFiles& after) {
   return changes;
 }
 
-// Runs the writes and deletions of a restore. After one has failed slowly, the others fail without being tried.
-// Otherwise a silent server would cost one timeout per file.
+// Runs the writes and deletions of a restore. If a step fails after kStallMs or is interrupted, the remaining steps
+// fail without being tried. Otherwise an unresponsive server would cost one timeout per file.
 class StallDetector {
  public:
   // Returns the error message, or nothing if `step` succeeded.
@@ -152,7 +152,8 @@ ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx
 
 std::string GitSnapshots::client_path(std::string_view path) const {
   std::string full = fmt::format("/local/{}{}{}", ctx_.account, path.empty() ? "" : "/", path);
-  // The client trims white space from a path before it removes a final '/'. Without one it would access another file.
+  // The client trims white space from a path, so it would access "a" instead of the file "a ". A final '/' protects
+  // the white space, because the client removes the '/' only after trimming.
   if (trim_path(full).size() != full.size()) full += '/';
   return full;
 }

@@ -103,7 +103,8 @@ class GitSnapshots {
   // Fails if a file in `changes` is locked. Runs before the branch moves: plan() compares commits, not files, so a
   // repeated restore would find no changes and would not retry the failed writes.
   ClientResult<void> check_unlocked(const GitChanges& changes);
-  // Applies the planned writes and deletions to the files, and records the failures in `result`.
+  // Applies the writes and deletions that result.written and result.deleted list. Moves the files that failed from
+  // these lists to result.failed_writes and result.failed_deletes.
   void write_back(RestoreResult& result);
 
   Client& client_;

@@ -14,6 +14,7 @@ namespace ragfs::cli {
 
 ExitCode run_config_check(Session& session, const std::string& file) {
   Console& console = session.console();
+  // In `ragfs shell`, --config and --root belong to the shell itself, so they do not conflict with FILE.
   if (!file.empty() && !session.in_shell() && !(session.options().config_file + session.options().root).empty()) {
     return console.report("config check", ErrorCode::invalid_argument, "use only one of FILE, --config and --root");
   }
@@ -27,7 +28,8 @@ ExitCode run_config_check(Session& session, const std::string& file) {
   // Every other command would fail if the root key could not be loaded.
   if (const auto keys = open_keys(config->encryption); !keys) {
     if (config->encryption.key_service.empty()) return console.report("config check", keys.error());
-    config->warnings.push_back(keys.error().message);  // the file is valid for OpenViking
+    // Only OpenViking can fetch the root key from a key service. The file is valid for OpenViking, so only warn.
+    config->warnings.push_back(keys.error().message);
   }
   if (const auto available = check_provider_available(config->cache); config->cache.enabled && !available) {
     return console.report("config check", available.error());

@@ -58,7 +58,8 @@ void print_disks(Console& console, const Json& reply) {
   }
 }
 
-// The server answers within seconds even if the drain continues, so the request is repeated.
+// Repeats the request until the disk can be unmounted. The loop needs no sleep: the server waits for the drain, for up
+// to kDrainWaitMs (server/api_disks.cc), before it replies with `can_unmount: false`.
 Result<Json> drain_and_wait(const ServerClient& client, const std::string& directory, int64_t grace_ms,
                             Deadline deadline) {
   if (deadline.is_never()) deadline = Deadline::in_ms(grace_ms + kDrainTimeoutMs);

@@ -1,9 +1,9 @@
 // InterruptibleRegex: decides whether an RE2 pattern matches a line, within a SearchBudget.
 //
-// An RE2 match cannot be interrupted and can cost (program size) x (line length) steps. Rejecting large products would
-// also reject ordinary patterns on long lines, which are cheap in practice. Such lines are matched here instead, by a
-// Thompson NFA with a lazy DFA cache. Only the structure of the pattern is parsed; RE2 still decides which characters a
-// literal, class or escape matches.
+// An RE2 match cannot be interrupted and can cost (program size) x (line length) steps. Failing whenever this bound is
+// high would also reject ordinary patterns on long lines, which are cheap in practice. If the bound exceeds
+// kMaxRe2Steps, line_search.cc therefore uses this class: a Thompson NFA with a lazy DFA cache. Only the structure of
+// the pattern is parsed; RE2 still decides which characters a literal, class or escape matches.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -30,7 +30,8 @@ class InterruptibleRegex {
   static std::unique_ptr<InterruptibleRegex> compile(std::string_view pattern, bool case_insensitive);
   ~InterruptibleRegex();
 
-  // `line` must be valid UTF-8 without a newline. Returns false if `budget` fails.
+  // `line` must be valid UTF-8 without a newline. Also returns false if the budget is exhausted or the search
+  // has timed out; budget.ok() distinguishes these cases from a line that does not match.
   bool matches(std::string_view line, SearchBudget& budget);
 
  private:

@@ -21,7 +21,8 @@ inline constexpr uint64_t kMaxHashedBytes = 1 << 20;
 // The quoted tag of a file of up to kMaxHashedBytes.
 std::string content_etag(std::string_view content);
 
-// The quoted tag of a larger file. Comparing two results also detects a change to a file of any size.
+// The quoted tag of a larger file: a hash of its backend version, or of its size and modification time if it has none.
+// It also accepts a small file, so a caller can compare the results of two calls to detect a change between them.
 // Errors: those of stat().
 Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path);
 
@@ -32,7 +33,8 @@ struct TaggedFile {
   std::optional<Bytes> content;  // the bytes that `etag` describes; absent for directories and large files
 };
 
-// Reads a small file, or the version of a large one. Sleeps up to 20 ms if a large file was just modified.
+// Reads a small file, or the version of a large one. If a large file was just modified, sleeps up to 20 ms until the
+// file system's timestamp has advanced. Otherwise a second write could leave the version, and so the tag, unchanged.
 // Errors: those of stat(), read() and version().
 Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path);
 

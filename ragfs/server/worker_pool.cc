@@ -102,11 +102,12 @@ void WorkerPool::run() {
       ++queue.running;
       ++busy_;
       running_scans_ += it->first.scan ? 1 : 0;
-      // The end of one job can unblock two queues.
+      // The end of a job wakes no thread, but can unblock two queues: through its caller's limit and the scan limit.
+      // This thread serves only one of them, so it wakes another thread.
       if (idle_ > 0 && queued_ > 0 && next_queue() != queues_.end()) wake_.notify_one();
     }
     job();
-    job = nullptr;
+    job = nullptr;  // destroys the captures without the lock, and while the job still counts as running
     const MutexLock lock(mutex_);
     --busy_;
     running_scans_ -= it->first.scan ? 1 : 0;

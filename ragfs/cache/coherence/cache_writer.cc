@@ -61,9 +61,12 @@ void CacheWriter::erase_near(const MutationPlan& plan) {
 // came last. A write through a link records the target's subtree before it returns. If no such record is newer than our
 // start, either our value is the latest or a future record will invalidate it. Otherwise the put is skipped.
 //
-// That future record must not be dropped while our entry is valid. Two steps before the check ensure this:
-// - The epoch is read first. If a new epoch drops the record, our entry has the old epoch and is invalid.
-// - The put registers as a near copy, although it is not one, because a sweep does not start while one is running.
+// If that future record were dropped between the check and our put, nothing would invalidate our stale entry. A new
+// epoch or a sweep could drop it, so two steps precede the check:
+// - The epoch is read. If a new epoch drops the record, our entry has the old epoch and is invalid.
+// - The put registers as a near copy, although it is not one, because no sweep starts while a near copy is running.
+//   A sweep erases the invalidated entries and then drops their records. One that starts after our put finds our
+//   entry. One that started before the registration cannot drop the future record, which is newer than that sweep.
 void CacheWriter::write_through(Update& update, std::span<const NewValue> values) {
   const uint64_t epoch = epochs_.current();
   if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutAfterAliasWrite)) return put(update, values, epoch);
@@ -88,8 +91,8 @@ bool CacheWriter::was_written_through_alias(const Update& update) const {
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const {
   const CachePath at(update.plan.backend(), value.path);
   EnvelopeInfo info = describe_entry(at, ObjectKind::file, value.meta);
-  // The salt lets one backend's entries be invalidated without a new epoch. If other processes write the backend, it
-  // differs from the salt that lookups expect, so that every hit is revalidated (see BackendDomain).
+  // Lookups expect the epoch XOR BackendDomain::salt, which normally equals write_salt. The salts differ if other
+  // processes write the backend. The entry then appears to be of another epoch, so every hit is revalidated.
   info.epoch = epoch ^ at.backend->write_salt;
   info.stamp = update.commit.sequence;
   // An external edit just after our backend call must not stay hidden for longer than `revalidate`.
@@ -161,14 +164,20 @@ void CacheWriter::erase_others(Update& update) {
 }
 
 // Drops the object's record if no older entry can exist or appear. Otherwise the InvalidationWorker does so later.
+// `erased`: the provider has confirmed the delete or overwrite of the old entry.
 void CacheWriter::retire(const Update& update, const AffectedObject& object, bool erased) {
   const MutationCommit& commit = update.commit;
   if (!erased) counters_.add(CacheCounter::delete_failed);
   if (!erased && rule_enabled(Rule::kRecordsSurviveFailedErase)) {
     return worker_.add(object, commit.sequence, commit.watermark, DeleteState::needed);
   }
-  if (worker_.deletes_may_be_undone()) return;  // the record stays until the old entry has expired
+  // A provider such as Redis with replica reads can return a deleted entry. The record then stays in the table, and
+  // InvalidationWorker::expire() drops it after the TTL of the old entry, if there is a TTL.
+  if (worker_.deletes_may_be_undone()) return;
   if (!(update.fills_ended && update.near_copies_ended) && rule_enabled(Rule::kSecondErase)) {
+    // An older fill may store the stale entry in the provider again, so the worker must repeat the delete
+    // (provisional). A near copy stores only in the near cache, so the provider needs no second delete (final).
+    // In both cases the worker waits for them to end, erases the near cache's entry and drops the record.
     const DeleteState state = update.fills_ended ? DeleteState::final : DeleteState::provisional;
     return worker_.add(object, commit.sequence, commit.watermark, state);
   }

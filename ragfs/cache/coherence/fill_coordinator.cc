@@ -327,8 +327,8 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
-  // The salt lets one backend's entries be invalidated without a new epoch. If other processes write the backend, it
-  // differs from the salt that lookups expect, so that every hit is revalidated (see BackendDomain).
+  // Lookups expect the epoch XOR BackendDomain::salt, which normally equals write_salt. The salts differ if other
+  // processes write the backend. The entry then appears to be of another epoch, so every hit is revalidated.
   info.epoch = fill.epoch ^ at.backend->write_salt;
   info.stamp = fill.sequence();
   info.filled_at_ns = fill.began_ns;

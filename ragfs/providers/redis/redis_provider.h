@@ -5,7 +5,7 @@
 // echo the token, so there the reply only has to be PONG.
 //
 // Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value (may_resurrect).
-// Reads and deletes are retried after a lost connection; puts are never retried.
+// Reads and deletes are retried after a lost connection. A put that was sent is not, because its outcome is unknown.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -73,6 +73,7 @@ class RedisProvider final : public CacheProvider {
   // Checks a value of `bytes` for `key`. Errors: invalid_argument, and those of ValueLimit::check().
   Result<void> validate_put(const CacheKey& key, size_t bytes, Deadline deadline);
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
+  // `repeatable`: the commands are safe to execute twice, so they are resent after a lost connection.
   Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
                                        Deadline deadline);
   // Like write(), for a batch with one command per item.

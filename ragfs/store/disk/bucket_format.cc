@@ -55,6 +55,7 @@ uint64_t meta_checksum(const MetaHeader& header, std::string_view entries) {
 bool entry_is_valid(const MetaEntry& entry, uint64_t data_bytes) {
   if (entry.size <= sizeof(RecordHeader) || entry.offset % 8 != 0) return false;
   if (uint64_t{entry.offset} + entry.size > data_bytes) return false;
+  // The writer takes every offset from place_record(), which returns such an offset unchanged.
   return place_record(entry.offset, entry.size) == entry.offset;
 }
 
@@ -133,6 +134,7 @@ TombstoneHeader make_tombstone_header(const Hash128& store) {
 
 Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generation) {
   Tombstone tombstone{hash, generation, 0};
+  // With the directory's ID as the seed, a tombstone from another directory fails the checksum.
   tombstone.checksum = hash64(checksummed_bytes(tombstone), store.low);
   return tombstone;
 }

@@ -25,9 +25,9 @@ struct DiskTierConfig {
   uint64_t min_free_bytes = uint64_t{256} << 20;  // free space that the tier leaves on the file system
   uint32_t read_threads = 8;                      // concurrent reads; 1 to 256
   uint32_t read_queue = 128;                      // queued reads; further reads are misses
-  int64_t hang_timeout_ms = 5'000;                // a system call that takes longer suspends the directory
+  int64_t hang_timeout_ms = 5'000;                // no new I/O starts while a system call hangs for longer than this
   int64_t syncfs_interval_ms = 10'000;            // minimum time between two syncfs calls
-  uint64_t max_tombstones = uint64_t{1} << 20;    // the tombstone log is compacted above this size
+  uint64_t max_tombstones = uint64_t{1} << 20;    // the tombstone log is compacted above this many tombstones
   uint32_t max_buckets = 65'536;                  // the oldest buckets are evicted above this count
   uint32_t max_open_files = 4'096;                // cached descriptors of data files
   bool io_uring = true;                           // read with io_uring if the kernel supports it

@@ -72,6 +72,8 @@ class Reclaimer {
   void run();
   bool has_space(uint64_t bytes);
   void compact_log();
+  // Deletes the files of buckets that are not in the index (strays; see bucket_files.h). Fences the disk if that fails
+  // and the tombstone log has grown to over four times its limit.
   void remove_strays();
   // Returns false if there is nothing to evict.
   bool evict_oldest();
@@ -79,8 +81,9 @@ class Reclaimer {
   void remove_bucket(const Bucket& bucket, const BucketMeta* meta);
   // Reads up to `max_bytes` of the bucket's records that are still in the index. Unreadable records are skipped.
   std::vector<DiskRecord> read_records(const Bucket& bucket, const BucketMeta& meta, Select select, uint64_t max_bytes);
+  // Searches the raw bytes of the data file for the prefixes, so that deleted records are found too.
   Result<bool> data_contains_any(const Bucket& bucket, std::span<const std::string> prefixes, Deadline deadline);
-  // Returns the number of live records that matched.
+  // Removes the bucket and reinserts its live records that match no prefix. Returns the number that matched.
   uint64_t purge_bucket(const Bucket& bucket, std::span<const std::string> prefixes);
 
   const DiskTierConfig& config_;

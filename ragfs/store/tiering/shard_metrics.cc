@@ -5,6 +5,7 @@
 namespace ragfs {
 
 void add_shard_counters(const DiskShard& shard, std::vector<NamedCount>& totals) {
+  // Counters are matched with `totals` by position, so every shard adds the same ones, as zeros if it has no disk.
   size_t position = 0;
   const auto add = [&](std::string_view name, uint64_t value, NamedCount::Labels labels = {}) {
     if (position == totals.size()) totals.push_back({fmt::format("disk_{}_total", name), 0, std::move(labels)});
