@@ -62,6 +62,7 @@ void set_result(Handle& handle, Item& item, int64_t code) {
   if (handle.unreachable) handle.incarnation_stale = true;
   item.status = status_of(code);
   item.engine_code = static_cast<int32_t>(std::min<int64_t>(code, 0));
+  // The statuses up to TOO_SMALL (OK, MISS and TOO_SMALL) are not failures.
   if (item.status > RAGFS_ENGINE_TOO_SMALL) last_failure = "the store returned error " + std::to_string(code);
 }
 
@@ -203,6 +204,8 @@ int64_t put_one(Handle& handle, const Item& item, const char* key, Clock::time_p
   }
 }
 
+// put_many() and erase_many() stop retrying after 80 % of the timeout, which leaves time to send the reply. They report
+// UNAVAILABLE for a code that status_of() maps to MISS, because the engine interface allows MISS only for a get.
 void put_many(Handle* handle, Item* items, size_t count, int64_t timeout_ms) {
   last_failure.clear();
   const Clock::time_point deadline = Clock::now() + std::chrono::milliseconds(timeout_ms) * 4 / 5;
@@ -247,6 +250,8 @@ std::string current_incarnation(Handle& handle) {
   return handle.incarnation;
 }
 
+// The store is healthy if the master responds and the incarnation key exists or can be stored again.
+// mooncake_store_is_exist() returns 1 if the key exists, 0 if it is absent, and a negative error code otherwise.
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
   const int code = mooncake_store_is_exist(handle->store, kIncarnationKey);

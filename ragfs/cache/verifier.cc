@@ -89,6 +89,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
       }
     }
     if (matches) continue;
+    // One invalidation of the directory's subtree covers its listing and all files that differed.
     if (Result<void> invalidated = writes_.invalidate(ctx, directory); !invalidated) return invalidated;
   }
   return {};

@@ -41,6 +41,7 @@ Json type_schema(const Field& field) {
     case FieldKind::choice: out["enum"] = field.choices; break;
     case FieldKind::text:
       out["type"] = "string";
+      // `tree_paths` marks a path in the RAGFS tree, which must be absolute. The pattern also excludes an empty string.
       if (field.tree_paths) out["pattern"] = "^/";
       if (!field.tree_paths && (field.non_empty || field.required)) out["minLength"] = 1;
       break;
@@ -133,6 +134,7 @@ std::string config_schema_json() {
   return dump(out, 2) + "\n";
 }
 
+// Declared in field_text.h. It is defined here because it shares value_as_json() with the schema's defaults.
 std::string config_as_json(const Config& config) { return dump(section_as_json(config_section(), &config), 2) + "\n"; }
 
 }  // namespace ragfs

@@ -11,7 +11,7 @@ namespace ragfs {
 mode_t mode_after_write(mode_t mode);
 
 // Gives the empty file `temp_fd` the owner, group, mode, ACL and extended attributes of the existing `target`.
-// The file must have mode 0600; at no step can more users open it than can open the target.
+// `temp_fd` must have mode 0600; at no step can more users open it than can open the target.
 // Returns 0 or a negated errno; -EOPNOTSUPP if their inode flags (chattr) or quota projects differ.
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd);
 

@@ -22,8 +22,10 @@ class QueueFileSystem final : public FileSystem {
   explicit QueueFileSystem(std::unique_ptr<QueueStore> store, Durability durability = Durability::none);
 
   const FileSystemTraits& traits() const override { return traits_; }
+  // Does nothing for a control file, and fails for any other path. touch() is the same.
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  // Creates the queue that the parent of `path` names, if it is missing.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   // Always fails with invalid_operation. Use remove_all() to delete a queue.
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
@@ -34,6 +36,7 @@ class QueueFileSystem final : public FileSystem {
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
+  // truncate(), chmod() and rename() are not supported and always fail.
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;

@@ -1,8 +1,8 @@
 // InvalidationWorker: garbage-collects mutation records and retries failed deletes, on one background thread.
 //
 // A record with sequence number r may be dropped only when no older entry is in the cache or can appear there. That
-// requires a confirmed delete (or overwrite) that was issued after every fill that started below r had ended. A
-// mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5). A mutation's
+// requires a confirmed delete (or overwrite) that was issued after every fill with a sequence number below r had ended.
+// A mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5). A mutation's
 // watermark identifies those older fills: it holds the numbers of the last fill and near copy begun at its commit.
 //
 // The worker also sweeps providers that can enumerate their entries, and expires the marks of puts with an unknown
@@ -85,9 +85,9 @@ class InvalidationWorker {
   };
   // For providers that can undo deletes: all entries older than `sequence` have expired one TTL after `ended_ns`.
   struct Checkpoint {
-    uint64_t sequence;
-    uint64_t last_fill;
-    int64_t ended_ns;  // when all fills up to `last_fill` were seen to have ended; 0 = not yet
+    uint64_t sequence;   // the current sequence number when the checkpoint was taken
+    uint64_t last_fill;  // the number of the last fill begun by then
+    int64_t ended_ns;    // when all fills up to `last_fill` were seen to have ended; 0 = not yet
   };
 
   void run();
@@ -98,7 +98,7 @@ class InvalidationWorker {
   void retire(PendingRecord record);
   // Deletes the entry unless that is known to be unnecessary. Returns false if the delete failed.
   bool ensure_deleted(const PendingRecord& record);
-  // True if a get shows that the entry is absent or up to date, which saves the second delete.
+  // True if a get shows that the entry is absent or up to date, so that a provisional delete need not be repeated.
   bool holds_nothing_older(const PendingRecord& record);
   void commit_late_mutations(int64_t now_ns);
   // Removes expired unknown-put marks, and drops the records of checkpoints whose entries have expired.

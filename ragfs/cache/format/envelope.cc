@@ -32,7 +32,7 @@ struct Header {
   uint32_t payload_size;
   uint16_t version_size;
   uint16_t scope_size;  // length of the path's prefix that names its scope
-  uint8_t digest_kind;  // 0 none; others are reserved for xxh3 and sha256
+  uint8_t digest_kind;  // always 0 and never read; other values are reserved for a content digest (xxh3, sha256)
   uint8_t reserved[3];
 };
 static_assert(sizeof(Header) == 96);

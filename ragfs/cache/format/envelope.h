@@ -2,6 +2,7 @@
 //
 // An envelope consists of a fixed header, the path, the backend version and the payload (a file's bytes or a packed
 // listing). One checksum covers all of them. Decoding neither copies nor allocates: its views point into the input.
+// An envelope of kind `subtree` holds only a sequence number for external tools (cache_writer.h); lookups ignore it.
 // Thread-safety: pure functions.
 #pragma once
 

@@ -1,4 +1,5 @@
 // WarmReport: the result of loading the hot keys into the cache (`ragfs cache warm`).
+// The hot keys are the most frequently read entries (hot_keys.h).
 //
 // Thread-safety: a value.
 #pragma once

@@ -33,7 +33,7 @@ std::optional<ClaimedEpoch> EpochMonitor::claim_at_start() {
       const Result<std::optional<EpochPointer>> read = read_pointer();
       if (!read) continue;
       const std::optional<EpochPointer>& pointer = *read;
-      claims_.set_predecessor(pointer ? pointer->run_id : 0);
+      claims_.set_predecessor(pointer ? pointer->run_id : 0);  // that run does not count as a second writer
       incarnation_at_read = claims_.provider_incarnation();  // before the read there may have been no connection
       if (pointer) marker = claims_.find_marker(*pointer, *incarnation_at_read);
       RAGFS_PAUSE_POINT("recovery.marker_read");
@@ -45,7 +45,7 @@ std::optional<ClaimedEpoch> EpochMonitor::claim_at_start() {
       continue;
     }
     if (marker) {
-      claims_.erase_marker(marker->run_id);
+      claims_.erase_marker(marker->run_id);  // obsolete: the epoch pointer now names this run
       claimed.resumed = std::move(marker->state);
     }
     const MutexLock lock(mutex_);
@@ -108,7 +108,8 @@ void EpochMonitor::check(CoherenceDomain& domain) {
 
 // Always uses a new epoch, because writes made while the cache was bypassed did not invalidate any entries.
 void EpochMonitor::activate(CoherenceDomain& domain) {
-  const uint64_t leaves = domain.epochs().leave_count();  // begin() fails if an epoch is ended after this point
+  // Counts the calls of EpochState::leave(), which ends an epoch. begin() fails if there is another call in between.
+  const uint64_t leaves = domain.epochs().leave_count();
   const Result<std::optional<EpochPointer>> pointer = read_pointer();
   if (!pointer) return;
   if (claims_.classify(*pointer) == PointerState::foreign) return yield_to(**pointer, domain);
@@ -143,7 +144,7 @@ void EpochMonitor::check_pointer(CoherenceDomain& domain) {
 
 void EpochMonitor::yield_to(const EpochPointer& pointer, CoherenceDomain& domain) {
   domain.epochs().leave();
-  claims_.abandon();
+  claims_.abandon();  // this run must not write a clean marker
   set_stage(RecoveryStage::superseded);
   set_reason(
       fmt::format("{} also writes namespace {}; bypassing the cache. Stop that process, then run "

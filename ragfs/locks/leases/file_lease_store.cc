@@ -25,7 +25,7 @@ struct FileLeaseStore::File {
   const std::string name;
   const std::string owner;
   std::atomic<bool> invalid{false};            // lost or released; never reset
-  std::atomic<bool> interrupt_renewal{false};  // an interrupted thread is waiting for `busy`
+  std::atomic<bool> interrupt_renewal{false};  // asks renew_all() to abort its I/O on this file; see Exclusive
   bool busy = true;                            // guarded by FileLeaseStore::mutex_; its setter owns the fields below
 
   LockToken stored;  // as last written
@@ -38,6 +38,9 @@ struct FileLeaseStore::File {
 };
 
 // Serializes the I/O on one File.
+//
+// Acquisition cannot fail, because an interrupted thread (Ctrl-C) must still release its locks. Such a thread continues
+// to wait, but sets `interrupt_renewal`, so that a background renewal that holds the File ends early.
 class FileLeaseStore::Exclusive {
  public:
   // With `already_busy`, takes over the flag of a new File.
@@ -46,7 +49,7 @@ class FileLeaseStore::Exclusive {
     const MutexLock lock(store.mutex_);
     while (file.busy && wait_interruptibly(store.idle_, store.mutex_, Deadline::never())) {
     }
-    while (file.busy) {  // the backend's timeouts apply
+    while (file.busy) {  // only after an interrupt; bounded by the timeout of the holder's backend call
       file.interrupt_renewal = true;
       (void)store.idle_.wait_until(store.mutex_, Deadline::never());
     }
@@ -73,6 +76,7 @@ constexpr size_t kFilesPerRenewalThread = 8;
 // For a lease, a failure to create the lock file is reported with upstream's message. For the automatic lock of one
 // mutation (no lock_path), the backend's error is returned, because the mutation would have failed with it too.
 Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
+  // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
   if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
   if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
     return error;
@@ -106,6 +110,8 @@ FileLeaseStore::GrantKey FileLeaseStore::key_of(const LockRequest& request, cons
 
 Result<std::optional<LockConflict>> FileLeaseStore::probe(Requests& requests, const std::string& owner) {
   for (LockRequest& request : requests) {
+    // A lease's path may have been created or removed since the caller chose the lock file, so choose it again. A tree
+    // lease treats a missing path as a directory.
     if (!request.lock_path.empty() && is_shared(request.path)) {
       const auto kind = io_.kind_of(request.path, /*follow_link=*/true);
       if (!kind) return std::unexpected(kind.error());
@@ -123,7 +129,9 @@ Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const Loc
   if (is_shared(request.path)) {
     std::string file = normalized_lock_path(request.lock_path);
     if (file.empty()) {
-      // An automatic lock never creates its path, and stays outside a directory or link that may be removed.
+      // An automatic lock. Only a tree lock of an existing directory uses the file inside the directory. In the other
+      // cases that file would create a missing path, keep an empty directory from being removed, or be written through
+      // a symbolic link, so they use the sidecar.
       const auto kind = request.tree ? io_.kind_of(request.path, /*follow_link=*/false) : std::optional<FileKind>();
       if (!kind) return std::unexpected(kind.error());
       file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
@@ -310,11 +318,12 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   bool had_gap = Clock::system().wall_ns() - previous_ns > io_.expire_ms() * kNsPerMs;
   if (*updated == Update::missing && file.displaced) {
     held = restore(file, next);
-    if (!held || (*held && file.displaced)) return held;
+    if (!held || (*held && file.displaced)) return held;  // an error, or the directory is still missing
     had_gap = true;
   }
-  // Another process may have taken a conflicting lock during the gap, so search again. Upstream can do so without
-  // removing our stale token, and it does not see the guard of an ancestor.
+  // Another process may have taken a conflicting lock during the gap, so search again. Neither of these rules it out:
+  // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
+  // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (*held && had_gap) {
     const auto found = io_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
     held = found && !*found;
@@ -355,7 +364,8 @@ FileLeaseStore::References FileLeaseStore::references_of(const Requests& request
   References all;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    // Equal requests of one owner share their files, unless the oldest has lost them.
+    // Equal grants of one owner share their files, so the oldest represents all of them. If it has lost its files, a
+    // later grant has new ones, but the lock counts as lost until the oldest grant is released.
     const GrantKey key = key_of(request, owner);
     const auto grant = grants_.lower_bound(key);
     if (grant == grants_.end() || grant->first != key) continue;

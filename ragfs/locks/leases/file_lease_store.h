@@ -4,8 +4,14 @@
 // Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
 // for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
 // other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
-// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. A
-// parked lock has been handed off and waits for a process to adopt (take over) its token; see lease_store.h.
+// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time.
+//
+// A "parked" lock has been handed off and waits for a process to adopt it (take it over; see lease_store.h). Its token
+// has the plain owner ID. An adopter appends its own suffix to that ID with a compare-and-swap, so only one adopter
+// succeeds, and the next renewal by the previous holder fails. park() removes the suffix again.
+//
+// A lease names its lock file in LockRequest::lock_path. An "automatic lock", which protects a single mutation, leaves
+// that field empty, and targets_of() chooses the file.
 //
 // A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent directory
 // (lock_names.h). A tree lock also needs a lock file in the root of each shared mount below its path.
@@ -117,6 +123,7 @@ class FileLeaseStore final : public LeaseStore {
   void detach(const Reference& reference, bool parked);
   // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  // Returns the references of the oldest grant of each request.
   References references_of(const Requests& requests, const std::string& owner) const;
   // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
   Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
@@ -126,7 +133,8 @@ class FileLeaseStore final : public LeaseStore {
   // Writes a token with the current time. Returns false if the lock is lost.
   Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
   // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
-  // Returns false if another owner has created the file.
+  // Returns false if another owner has created the file. Also returns true if the directory is still missing; the file
+  // then stays `displaced`, and its guard, if any, continues to hold the lock.
   Result<bool> restore(File& file, const LockToken& token);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);

@@ -117,6 +117,7 @@ Result<void> EngineProvider::set_capabilities() {
   capabilities_.may_resurrect = reported.may_resurrect;
   capabilities_.outlives_process = reported.outlives_process;
   capabilities_.max_value_bytes = std::min(reported.max_value_bytes, config_.max_value_bytes) - kTagBytes;
+  // The tag needs to hash the whole value only if a get can return a mixture of two concurrent puts (a torn value).
   tag_kind_ = reported.whole_values ? TagKind::key_and_size : TagKind::all_bytes;
   return {};
 }
@@ -144,6 +145,7 @@ uint64_t EngineProvider::expected_bytes(uint64_t key_hash) const {
 }
 
 void EngineProvider::record_size(uint64_t key_hash, uint64_t size) {
+  // Rounds up to a power of two of at least 8 KiB. Keys may share a slot; a hint that is too small only costs a retry.
   const auto order = static_cast<uint8_t>(std::bit_width(std::max<uint64_t>(size, 8192) - 1));
   std::atomic<uint8_t>& hint = size_hints_[key_hash % size_hints_.size()];
   if (hint.load(std::memory_order_relaxed) != order) hint.store(order, std::memory_order_relaxed);
@@ -180,6 +182,7 @@ Result<void> EngineProvider::erase(const CacheKey& key, Deadline deadline) {
 
 Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline) {
   std::string message;
+  // The second round knows the value's size. A third is needed only if a concurrent put has enlarged the value.
   for (int round = 0; round < 3 && !pending.empty(); ++round) {
     std::vector<ChannelItem> items;
     items.reserve(pending.size());
@@ -327,6 +330,7 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
     }
     const auto reply = channel_->call(Op::put_if_absent_tx, batch.items, deadline);
     if (!reply) return std::unexpected(reply.error());
+    // A transaction has one status, which all its items receive.
     if (batch.items[0].status == RAGFS_ENGINE_EXISTS) continue;  // a concurrent put recreated a key
     return result_of(batch.items[0], *reply);
   }
