@@ -37,12 +37,12 @@ struct S3Section {
   std::string normalize_encoding_chars = "?#%+@";
   bool disable_batch_delete = false;
   bool auto_detect_content_type = false;
-  bool confirm_writes = true;
+  bool confirm_writes = true;  // fetch the modification time after a write, so that the cache can store the file
   int64_t connect_timeout_ms = 3'000;
   int64_t stall_timeout_ms = 20'000;
   int64_t attempts = 5;
-  int64_t max_parallel = 16;
-  int64_t max_calls = 64;
+  int64_t max_parallel = 16;  // concurrent requests of one operation
+  int64_t max_calls = 64;     // concurrent operations
   uint64_t part_bytes = 16ULL << 20;
   // Not in the file: secrets that a program passes directly. They override the fields above and are never printed.
   std::string given_secret_access_key;
@@ -76,8 +76,9 @@ struct SqlSection {
 struct QueueSection {
   bool in_redis = false;  // use the server CacheConfig::redis and the namespace CacheConfig::name_space
   std::string db_path;    // "" = in memory
-  int64_t recover_stale_sec = 0;
-  int64_t visibility_timeout_sec = 0;
+  // Both redeliver a message that was dequeued this long ago and not acknowledged.
+  int64_t recover_stale_sec = 0;       // at startup; 0 = all unacknowledged messages
+  int64_t visibility_timeout_sec = 0;  // while running; 0 = off
   int64_t busy_timeout_ms = 5'000;
   std::optional<std::string> service_name;  // not in the file; replaces CacheConfig::name_space in Redis keys
   bool through_library = false;  // not in the file; with in_redis, send the commands through CacheConfig::dynamic
@@ -97,7 +98,7 @@ struct MountConfig {
   bool cache = true;                     // cache this mount
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
   int64_t revalidate_ms = 0;             // revalidate older entries; 0 = only this process changes the backend
-  std::string warm = "verify";           // entries cached by earlier runs: verify, trust
+  std::string warm = "verify";           // after a warm start: verify (revalidate each entry once), trust
   bool cached_walks = true;              // tree and glob use cached listings
   std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
 
@@ -189,9 +190,9 @@ struct RedisSection {
 
 // The Mooncake provider (docs/engines.md).
 struct MooncakeSection {
-  std::string client = "wheel";  // wheel, library
-  std::string isolation = "process";
-  std::string python;  // "" = $MOONCAKE_PYTHON, or python3
+  std::string client = "wheel";       // wheel (the Python package), library (libmooncake_store)
+  std::string isolation = "process";  // where the client runs: process (a separate host process), in_process
+  std::string python;                 // "" = $MOONCAKE_PYTHON, or python3
   std::string local_hostname = "127.0.0.1";
   std::string metadata_server = "http://127.0.0.1:8080/metadata";
   std::string master_server_addr = "127.0.0.1:50051";
@@ -203,6 +204,7 @@ struct MooncakeSection {
   std::string preferred_segment;
   std::string pin = "soft";  // preferred objects: none, soft, hard
   std::string ssd_dir;       // "" = this process's segment does not offload to an SSD
+  // Some segment of the cluster offloads to an SSD, so erased objects can reappear. Implied by ssd_dir.
   bool may_resurrect = false;
   std::vector<std::string> environment;  // NAME=VALUE
 };
@@ -216,14 +218,14 @@ struct YuanrongSection {
   std::string cluster_name;
   int64_t connect_timeout_ms = 5000;
   int64_t request_timeout_ms = 1000;
-  std::string isolation = "process";
+  std::string isolation = "process";  // see MooncakeSection::isolation
   std::string token_env;
   std::string token_file;
   std::string access_key;
   std::string secret_key_env;
   std::string secret_key_file;
   std::string tenant_id;
-  bool cross_node = false;
+  bool cross_node = false;               // the SDK may fail over to another worker
   std::string log_dir;                   // "" = $XDG_STATE_HOME/ragfs/yuanrong-log
   std::vector<std::string> environment;  // NAME=VALUE
 };
@@ -243,21 +245,21 @@ struct CacheConfig {
   std::shared_ptr<CacheProvider> custom_provider;
   std::string failure_mode = "bypass";  // when the provider fails: bypass (use the backend), strict (return an error)
   std::optional<int64_t> operation_timeout_ms;  // per provider call; unset = 50, or 20 for redis
-  int64_t sdk_concurrency = 16;
+  int64_t sdk_concurrency = 16;                 // concurrent calls into the provider's SDK
   std::string name_space = "openviking";
   std::string state_dir;             // "" = $XDG_STATE_HOME/ragfs/<namespace>
   bool shared = false;               // other caching processes write the same files
-  std::string inherited = "verify";  // entries of earlier epochs: verify, discard
+  std::string inherited = "verify";  // entries of earlier epochs, as after a crash: verify (revalidate once), discard
   uint64_t max_file_size_bytes = 1ULL << 20;
   uint64_t max_listing_bytes = 1ULL << 20;
   std::string write_admission = "all";  // written files that are cached: all, read_before
   std::vector<std::string> cacheable_prefixes;
   std::vector<std::string> bypass_prefixes;
   std::vector<std::string> bypass_globs;
-  std::vector<std::string> permission_dependent_prefixes;
-  std::vector<std::string> negative_only_prefixes;
+  std::vector<std::string> permission_dependent_prefixes;  // never cached: the content depends on the caller
+  std::vector<std::string> negative_only_prefixes;         // only the absence of files is cached, for any file name
   std::vector<std::string> no_prefetch_prefixes;
-  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};
+  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // files that are evicted last
   NegativeConfig negative;
   PrefetchSection prefetch;
   bool hot_keys = true;  // track the most frequently read objects
@@ -281,7 +283,9 @@ struct CacheConfig {
 struct EncryptionConfig {
   std::string root_key_env;
   std::string root_key_file;
-  std::string key_service;  // not in the file; the service that an ov.conf names, which only OpenViking can use
+  // Not in the file: the key management service (such as Vault) that OpenViking's configuration file, ov.conf, names.
+  // Only OpenViking can get the key from it.
+  std::string key_service;
   bool given() const { return !root_key_env.empty() || !root_key_file.empty() || !key_service.empty(); }
 };
 

@@ -20,7 +20,7 @@ class DelimiterBlanker {
   }
 
   std::u32string run() && {
-    size_t prose = 0;  // start of the text after the last block or code
+    size_t prose = 0;  // start of the text after the last fenced block or code span
     for (Run open = next_run(0); open.size > 0; open = next_run(std::max(prose, open.end()))) {
       const std::optional<Run> close = opens_fence(open) ? closing_fence(open) : closing_backticks(open);
       if (!close) continue;
@@ -59,6 +59,8 @@ class DelimiterBlanker {
   }
   bool ends_line(size_t i) const { return i == text_.size() || text_[i] == '\n'; }
 
+  // As in CommonMark, backticks open a fenced block only if the rest of the line has no backtick. Otherwise they may
+  // open a code span, as in ```abc```.
   bool opens_fence(Run run) const {
     if (run.size < kMinFenceSize || !starts_line(run)) return false;
     if (text_[run.begin] == '~') return true;
@@ -75,6 +77,7 @@ class DelimiterBlanker {
     return run;
   }
 
+  // A code span ends at the next run of exactly as many backticks, which may be on a later line.
   std::optional<Run> closing_backticks(Run open) const {
     if (text_[open.begin] != '`') return std::nullopt;
     const std::vector<size_t>& same_size = backtick_runs_.at(open.size);
@@ -83,6 +86,11 @@ class DelimiterBlanker {
     return Run{*next, open.size};
   }
 
+  // Blanks the "**" pairs in [begin, end), a range without fenced blocks and code spans. The rules are:
+  // - The opening "**" starts the range, or follows white space or one of "(:=>". So "ab**cd**" is left unchanged.
+  // - The bold text is on one line. Its first and last characters (is_edge) are neither '*' nor white space.
+  // - The closing "**" is the first one that leaves at least two characters of bold text. Only if the line has none,
+  //   the bold text may be a single character. So, as in upstream, the bold text of "**a** **b**" is "a** **b".
   void blank_bold(size_t begin, size_t end) {
     const std::u32string_view prose = text_.substr(begin, end - begin);
     const auto is_edge = [&](size_t i) { return i < prose.size() && prose[i] != '*' && !is_white_space(prose[i]); };
@@ -90,8 +98,7 @@ class DelimiterBlanker {
     for (size_t open = prose.find(U"**"); open != prose.npos; open = prose.find(U"**", open + 1)) {
       const bool may_open = open == 0 || is_white_space(prose[open - 1]) || is_one_of(prose[open - 1], U"(:=>");
       if (!may_open || !is_edge(open + 2)) continue;
-      // As in upstream, the bold text is a single character only if the line has no later closing delimiter.
-      size_t close = open + 3;
+      size_t close = open + 3;  // would close a single character, so the loop skips this offset
       while (close < prose.size() && !is_one_of(prose[close], U"\r\n") && (close == open + 3 || !closes(close)))
         ++close;
       if (!closes(close) && closes(open + 3)) close = open + 3;
@@ -99,6 +106,8 @@ class DelimiterBlanker {
         blank({begin + open, 2});
         blank({begin + close, 2});
       }
+      // If nothing closes, `close` is the end of the line. No later "**" on that line can be closed either, so skipping
+      // them keeps the time linear.
       open = close;
     }
   }

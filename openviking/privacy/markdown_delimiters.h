@@ -1,4 +1,5 @@
-// Hides Markdown's delimiters from the privacy extractor, so that they do not become part of a secret.
+// Hides Markdown's delimiters from the search for credentials (privacy_extractor.h), so that they do not become part of
+// a secret. For example, the secret in "password: **abc**" is "abc".
 // Thread-safety: a pure function.
 #pragma once
 
@@ -7,8 +8,9 @@
 
 namespace ragfs::openviking {
 
-// Replaces the delimiters of fenced blocks, `code` and **bold** with spaces, which preserves offsets. Delimiters inside
-// a fenced block or code are ordinary text. Takes linear time, apart from a lookup per run of backticks.
+// Replaces the delimiters of fenced blocks, `code spans` and **bold text** with spaces, which preserves offsets.
+// Delimiters inside a fenced block or a code span are ordinary text. Takes linear time, apart from a lookup per run of
+// backticks.
 std::u32string blank_markdown_delimiters(std::u32string_view text);
 
 }  // namespace ragfs::openviking

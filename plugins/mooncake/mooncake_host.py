@@ -4,6 +4,10 @@
 RAGFS starts it with a socket as descriptor 3 and the shared memory for values (the arena) as descriptor 4. The protocol
 is in docs/formats.md, "Engine frames". One thread at a time reads all queued frames and combines their gets into one
 call. If that thread stays in the store's client for long, another thread takes over reading.
+
+mooncake_adapter.py defines Mooncake's terms, such as master and segment.
+Exit status: 0 after a clean shutdown, 1 if the store could not be opened, 2 if the first frame is not a valid hello,
+3 if a call into the store's client did not return in time at shutdown.
 """
 
 import contextlib
@@ -34,16 +38,16 @@ MAGIC = 0x31454752
 HEADER = struct.Struct("<IHHQQqIIiI")
 ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32  # offset, size, capacity, ttl_ms, flags, key_size
 ONE_ITEM = struct.Struct("<" + ITEM)
-RESULT = "iIiI"
+RESULT = "iIiI"  # status, size, Mooncake's error code, reserved
 CHECKSUM = struct.Struct("<I")  # the header's last field; zero while the checksum is computed
 HELLO_REPLY = struct.Struct("<8IQ")  # the fields of HelloReply in plugins/host/wire.h
 REPLY_BIT = 0x8000
 HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE = range(1, 11)
 MAX_PACKET = HEADER.size + (96 << 10)
 
-GOOD = {OK, MISS, TOO_SMALL}
+GOOD = {OK, MISS, TOO_SMALL}  # the statuses that show a working store
 WORKERS = 8
-MAX_FRAMES = 64
+MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
 
@@ -85,10 +89,16 @@ class Server:
         return not any(thread.is_alive() for thread in threads)
 
     def erase_expired(self) -> None:
+        """Mooncake has no time to live, so this thread erases the expired objects that this process has put."""
         while not self.ended.wait(1):
             self.store.expiry.erase_expired()
 
     def hand_over(self) -> None:
+        """Releases reader_lock for a reader whose call is slow, so that an idle worker becomes the reader.
+
+        This thread and the reader both try to pop the reader's entry from call_starts. The pop is atomic, and the
+        thread that gets the entry owns the lock.
+        """
         while not self.ended.is_set():
             self.busy.wait()
             time.sleep(HANDOVER_S)
@@ -250,6 +260,8 @@ def main() -> int:
     except Unreachable as error:
         send_hello_reply(UNAVAILABLE, (0,) * 9, f"engine mooncake: {error}")
         return 1
+    # wire_version, native_ttl, atomic_put, whole_values, may_resurrect, outlives_process, max_batch_keys, reserved,
+    # max_value_bytes. See ragfs_engine_v1_abilities in include/ragfs/ragfs_engine_v1.h.
     send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, int(store.may_resurrect), 1, 256, 0, 64 << 20),
                      f"mooncake\nMooncake client {store.version()}")
     server = Server(connection, arena, len(memory), store)
@@ -257,7 +269,7 @@ def main() -> int:
     if not server.run():
         return 3
     if not store.has_segment:
-        return 0  # no segment to unregister
+        return 0  # this process contributes no memory to the store, so the master has no segment to unregister
     # Close the client, or the master lists the segment until its heartbeat times out.
     end = threading.Thread(target=store.close, daemon=True)
     end.start()

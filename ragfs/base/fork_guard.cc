@@ -57,7 +57,7 @@ void prepare_fork() {
     while (barrier.deferring > own_scopes && barrier.changed.wait_until(barrier.mutex, deadline)) {
     }
     // A thread inside a DeferFork may be waiting for a thread that is blocked on entry. Admitting the blocked threads
-    // avoids a deadlock.
+    // avoids a deadlock. They can delay fork() again, so the wait grows until it is longer than their scopes.
     ++barrier.round;
     barrier.changed.notify_all();
   }
@@ -85,7 +85,7 @@ void start_child() {
   for (const ForkGuard::Callbacks& guard : fork_state().guards) {
     if (guard.in_child) guard.in_child();
   }
-  if (--defer_depth > 0) barrier.deferring = 1;
+  if (--defer_depth > 0) barrier.deferring = 1;  // fork() was called inside a DeferFork; abandon() reset the count
 }
 
 }  // namespace

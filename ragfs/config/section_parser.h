@@ -1,4 +1,4 @@
-// parse_section(): fills a config struct from a Node, as described by the table of fields.
+// parse_section(): fills a config struct from a Node, as described by the table of fields (field.h).
 //
 // Parsing continues after an error, so that all problems are reported together, each as "FILE:LINE: KEY: problem;
 // allowed values".
@@ -20,7 +20,7 @@ struct ParseReport {
   std::string file;                 // for messages and for relative host paths
   std::vector<std::string> errors;  // at most kMaxReportedProblems
   std::vector<std::string> warnings;
-  std::vector<std::string> command_warnings;  // see Config
+  std::vector<std::string> command_warnings;  // those of `warnings` that do not apply to the Python module
   std::map<std::string, FieldPlace> places;   // the location of every key in the file
 
   void add_error(int line, const std::string& key, std::string_view message);

@@ -133,7 +133,7 @@ class GlobParser {
       tokens.push_back({.kind = before_slash ? TokenKind::recursive_prefix : TokenKind::everything});
     } else if (after_slash) {
       tokens.back().kind = before_slash ? TokenKind::recursive_between : TokenKind::recursive_suffix;
-    } else if (!before_slash) {
+    } else if (!before_slash) {  // merges a final "**" into the previous "**/"; a repeated "**/" needs no token
       const bool prefix = tokens.back().kind == TokenKind::recursive_prefix;
       tokens.back().kind = prefix ? TokenKind::everything : TokenKind::recursive_suffix;
     }
@@ -247,7 +247,7 @@ class GlobCompiler {
       ends.push_back(add({.op = Op::jump}));
       out_.program_[start].target2 = next_address();
     }
-    add({.op = Op::never});
+    add({.op = Op::never});  // the second successor of the last split: no branch is left
     for (const uint32_t end : ends) out_.program_[end].target = next_address();
   }
 
@@ -353,7 +353,7 @@ GlobPattern::MatchResult GlobPattern::match(std::string_view rel_path) const {
   StateSet current(program_.size());
   StateSet next(program_.size());
   MatchResult result;
-  result.steps = program_.size() / 16;  // clearing the two sets
+  result.steps = program_.size() / 16;  // approximate cost of initializing the two sets
   const auto step = [&](char32_t code) {
     result.steps += current.list().size();
     next.clear();

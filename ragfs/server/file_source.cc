@@ -12,7 +12,7 @@ FileSource::FileSource(Services& services, Context context, Path path, uint64_t 
       offset_(offset),
       remaining_bytes_(length),
       reads_whole_(services.instance.reads_whole(path_) || services.instance.is_control(path_)) {
-  context_.allow_destructive_reads = false;  // the file is read more than once
+  context_.allow_destructive_reads = false;  // the file is read more than once, and each read of a queue would dequeue
 }
 
 void FileSource::pin(TaggedFile file) {

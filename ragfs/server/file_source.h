@@ -40,7 +40,7 @@ class FileSource final : public BodySource {
   uint64_t offset_;
   std::optional<uint64_t> remaining_bytes_;
   std::optional<std::string> etag_;  // of the version that is being sent
-  const bool reads_whole_;
+  const bool reads_whole_;        // also for a control backend, whose files may have different content at each read
   std::optional<Bytes> content_;  // the whole file, if it is kept in memory
   bool pinned_content_ = false;   // content_ came from pin() and matches etag_, so no version check is needed
 };

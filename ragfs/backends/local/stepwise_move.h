@@ -6,8 +6,8 @@
 // name.
 //
 // While a directory is being moved, the target contains a marker file that names the source. It allows the same move to
-// continue after a failure or a crash. The marker has the name of a temporary file, so it is hidden, and it is removed
-// once it is stale.
+// continue after a failure or a crash. The marker has the name of a temporary file, so it is hidden. If the move is not
+// repeated, the marker is removed like any temporary file that is too old (temp_files.h).
 // Thread-safety: an object belongs to one call.
 #pragma once
 
@@ -34,7 +34,8 @@ class StepwiseMove {
 
  private:
   Result<void> check_target(const NamedEntry& target) const;
-  // Checks recursively that `source` can be moved into `target_dir`. `device` is that of the top source's parent.
+  // Checks recursively that `source` can be moved into `target_dir`. `device` is that of the directory that contains
+  // `from`. A directory on another device is a mount point, which cannot be moved.
   Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, const struct stat& target_dir) const;
 
   // These return 0 or a negated errno.

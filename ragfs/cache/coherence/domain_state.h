@@ -19,7 +19,8 @@ struct RecordSnapshot {
   friend bool operator==(const RecordSnapshot&, const RecordSnapshot&) = default;
 };
 
-// A backend identity that was cached during the whole run, so that its entries stay valid.
+// A backend identity that was cached during the whole run, so that its entries stay valid. An identity that is not
+// listed gets a new salt in the next run, so its entries are revalidated although the epoch is unchanged.
 struct IdentitySalt {
   uint64_t identity_hash = 0;
   uint64_t salt = 0;  // valid entries of the identity carry the epoch XOR this value

@@ -62,7 +62,7 @@ class Flight {
       : key_(key), start_(start), epoch_(epoch), began_ns_(began_ns) {}
 
   // Called only by the leader; later calls are ignored. `aliased`: the path has other names, whose mutations leave no
-  // record for it.
+  // record for it. FillCoordinator then decides for each follower whether it may use the result.
   void publish(const Result<T>& result, bool aliased) {
     if (done_.is_set()) return;
     result_.emplace(result);
@@ -172,7 +172,8 @@ class InflightTable {
     return fail(ErrorCode::timeout, "timed out waiting for a concurrent read of the same path");
   }
 
-  // Keeps later readers from joining the flights of all keys with this hash. Mutations call it.
+  // Keeps later readers from joining the flights of all keys with this hash. A mutation calls it when it commits,
+  // because those flights may return the old data. Their leaders and present followers are not affected.
   void close(uint64_t key_hash) {
     if (size_.load(std::memory_order_seq_cst) == 0) return;
     Shard& shard = shard_of(key_hash);

@@ -16,7 +16,8 @@ struct ExpiringCredentials {
   int64_t expires_ns = 0;  // since 1970-01-01 UTC; 0 if they do not expire
 };
 
-// `origin` must be of a kind that is fetched, and must have a URL if it needs one. `limits` supplies the trusted CAs.
+// `origin.kind` must be web_identity, container, instance_metadata or process. The first three need `origin.url`, so
+// the caller must fill in the default STS endpoint. `limits` supplies the trusted CAs.
 // Returns by the deadline, and within a minute. Errors: config (the source is misconfigured or refuses); io and
 // timeout (it is unavailable).
 Result<ExpiringCredentials> fetch_credentials(const CredentialOrigin& origin, HttpLimits limits, Deadline deadline);
