@@ -95,6 +95,7 @@ inline std::unexpected<Error> fail(ErrorCode code, std::string message, int sys_
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno});
 }
 
+// Like fail(), and sets Error::client_safe.
 inline std::unexpected<Error> fail_client_safe(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno, true});
 }

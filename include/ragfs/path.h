@@ -15,8 +15,8 @@
 
 namespace ragfs {
 
-inline constexpr size_t kMaxNameBytes = 255;  // of one component
-inline constexpr size_t kMaxPathBytes = 4095;
+inline constexpr size_t kMaxNameBytes = 255;   // of one component
+inline constexpr size_t kMaxPathBytes = 4095;  // of the normalized path, including its slashes
 
 class PathView {
  public:
@@ -37,6 +37,7 @@ class PathView {
   // Returns the number of components; 0 for the root.
   size_t depth() const noexcept;
   // Returns the length in bytes of the first `components` components, or of the whole path if it has no more.
+  // For "/ab/c", 0 components give 1 ("/"), 1 gives 3 ("/ab"), and 2 or more give 5.
   size_t prefix_bytes(size_t components) const noexcept;
   // Returns true if this path is `ancestor` or lies below it. "/ab" is not within "/a".
   bool is_within(PathView ancestor) const noexcept;
@@ -85,6 +86,7 @@ class PathArg {
  public:
   // Errors: as Path::parse().
   static Result<PathArg> parse(std::string_view raw);
+  // The view is valid until this PathArg is modified, moved or destroyed.
   PathView view() const noexcept {
     return owned_.empty() ? PathView::from_normal(raw_) : PathView::from_normal(owned_);
   }
@@ -92,10 +94,11 @@ class PathArg {
 
  private:
   PathArg() = default;
-  std::string_view raw_;
-  std::string owned_;
+  std::string_view raw_;  // the caller's text, if it was already normalized
+  std::string owned_;     // otherwise its normalized copy, which is never empty
 };
 
+// Builds a failed Result whose message is the path: `return fail_at(ErrorCode::not_found, path);`.
 inline std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
 
 }  // namespace ragfs

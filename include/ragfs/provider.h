@@ -198,6 +198,7 @@ class CacheProvider {
   virtual Result<void> close(Deadline deadline) = 0;
 };
 
+// Returns true if `key` begins with one of `prefixes`. For implementations of erase_prefixes().
 bool begins_with_any(std::string_view key, std::span<const std::string> prefixes);
 
 // Returns whether a put that failed with `error` may still take effect later.

@@ -15,13 +15,14 @@
 namespace ragfs::openviking {
 namespace {
 
-// Upstream creates this file at the root of each backend, to distinguish plain storage from encrypted storage. A
-// process that cannot write there continues without it.
+// Creates the guard file of unencrypted storage, as upstream does: a file of zero bytes at the root of the backend
+// (docs/formats.md). The file is optional, so a process without write permission continues without it.
 Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
   const Result<FileInfo> existing = file_system.stat(Context(), guard);
   if (existing) return {};
-  // EACCES means a missing permission. Other denials mean invalid credentials.
+  // Backends set EACCES if the credentials are valid but lack a permission, so create() may still be allowed. Any other
+  // permission_denied means invalid credentials, and create() would fail too. After a timeout, it would wait as long.
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
@@ -32,7 +33,8 @@ Result<void> make_guard_file(FileSystem& file_system) {
   return is_harmless ? Result<void>() : created;
 }
 
-// docs/python.md describes the modes. A cached mount has warnings only if its hits must be revalidated.
+// docs/python.md describes the modes. AttachReport has no flag for revalidation, but CacheLayer::wrap() adds a warning
+// for a cached mount exactly if other processes may write the backend, in which case every hit is revalidated.
 std::string_view consistency_mode(const AttachReport& report) {
   if (!report.cached) return "uncached";
   return report.warnings.empty() ? "single-writer" : "revalidated";
@@ -57,16 +59,23 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   if (auto parsed = parse_mount_parameters(parameters, options_.runtime.has_value(), config); !parsed) {
     return std::unexpected(std::move(parsed.error()));
   }
+  // `in_redis` means that a queuefs keeps its queues in OpenViking's cache provider, `options_.runtime`. It is set only
+  // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared
+  // library that executes the Redis commands. The Instance does not have the settings of that library.
   config.queue.through_library = config.queue.in_redis && !options_.has_redis();
   auto backend =
       config.queue.through_library ? open_backend(config, *options_.runtime) : instance_.open_backend(config);
   if (!backend) return std::unexpected(std::move(backend.error()));
   const FileSystemTraits& traits = (*backend)->traits();
+  // Insufficient durability is an error only if this mount requested the level. For the client's default level, warn if
+  // the backend names a cause, such as PostgreSQL with fsync=off. Backends without one, such as memfs, get no warning.
   if (const auto supported = check_durability(traits, *durability); !supported) {
     if (parameters.contains("durability")) return std::unexpected(supported.error());
     if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
   for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
+  // The mount uses its backend's own identity. Mounts are added one at a time here, so nested mounts cannot share an
+  // identity. CacheLayer::wrap() detects such an overlap, and the overlapping mounts are then not cached.
   return OpenedMount{&config, *std::move(backend), IdentityLocation()};
 }
 
@@ -77,9 +86,12 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   }
   for (const std::string& warning : warnings) warn(warning);
 
+  // Selects the exception. A failure of the guard file is translated as a failed write, so that a missing S3 bucket
+  // raises AGFSInternalError, as in upstream, instead of AGFSConfigError.
   ClientOp failed_call = ClientOp::other;
   AttachOptions options;
   options.invalidate = true;  // the cache may hold outdated entries from an earlier mount of this storage
+  // With encryption, EncryptedFileSystem creates its own guard file.
   if (!encrypts_) {
     options.prepare = [&](FileSystem& storage) {
       Result<void> created = make_guard_file(storage);
@@ -89,7 +101,8 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   }
   AttachReport report;
   const Result<void> attached = instance_.attach(mount, options, report);
-  // With `shared`, other writers are expected.
+  // The warnings say why the mount is not cached, or why its hits are revalidated. Omit them if caching was not
+  // requested, or if the mount is cached and the user has asked for revalidation by setting `cache.shared`.
   if (mount.config->cache && (!report.cached || !instance_.config().cache.shared)) {
     for (const std::string& warning : report.warnings) warn(warning);
   }

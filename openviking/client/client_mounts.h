@@ -46,8 +46,8 @@ class ClientMounts {
   Instance& instance_;
   const Options& options_;
   const PathResolver resolver_;
-  const bool encrypts_;
-  std::atomic<bool> caches_;
+  const bool encrypts_;       // the client has keys, so all mounts except control backends are encrypted
+  std::atomic<bool> caches_;  // new mounts request caching
 };
 
 }  // namespace ragfs::openviking

@@ -47,7 +47,6 @@ ClientResult<void> reject_lock_file(PathView within) {
                    fmt::format("invalid operation: lock file names are reserved: {}", within.text()));
 }
 
-// `text` is not a valid Path, so MountTable::mount_of() cannot be used. The longest matching mount is found here.
 ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) const {
   // `text` is not a valid Path, so mount_of() cannot be used. Find the longest matching mount point by text.
   const Mount* best = nullptr;

@@ -1,3 +1,4 @@
+// Default implementations of CacheProvider's optional methods. include/ragfs/provider.h documents them.
 #include "ragfs/provider.h"
 
 #include <fmt/format.h>

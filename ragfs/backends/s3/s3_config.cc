@@ -11,6 +11,7 @@ std::unexpected<Error> invalid_setting(std::string_view field, const auto& value
   return fail(ErrorCode::config, fmt::format("s3fs {}: {} is not allowed; it must be {}", field, value, expected));
 }
 
+// Less strict than AWS's current rules: legacy buckets may have upper-case letters, '_' and up to 255 characters.
 bool is_bucket_name(std::string_view name) {
   const auto allowed = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' || c == '-' ||
@@ -29,6 +30,8 @@ Result<void> S3Config::validate() const {
   if (access_key_id.empty() != secret_access_key.empty()) {
     return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }
+  // In a key, '!' starts an escape and '/' separates the components. KeyCodec matches `encoded_chars` only against
+  // single-byte characters, so a non-ASCII character would have no effect.
   if (encoded_chars.find_first_of("!/") != std::string::npos) {
     return invalid_setting("normalize_encoding_chars", encoded_chars, "free of '!' and '/'");
   }
@@ -54,6 +57,7 @@ Result<MarkerMode> parse_marker_mode(std::string_view text) {
 }
 
 std::string identity_of(const S3Config& config, std::string_view base) {
+  // The scheme and trailing slashes do not affect which objects a mount sees, so they are not part of the identity.
   std::string_view endpoint = config.endpoint;
   if (const size_t at = endpoint.find("://"); at != std::string_view::npos) endpoint.remove_prefix(at + 3);
   while (endpoint.ends_with('/')) endpoint.remove_suffix(1);
@@ -62,6 +66,7 @@ std::string identity_of(const S3Config& config, std::string_view base) {
 
 std::vector<std::string> enclosing_identities(std::string_view identity) {
   std::vector<std::string> enclosing;
+  // Start at the slash after the bucket name. The final slash ends `identity` itself, which is not returned.
   size_t end = identity.find('/', identity.find('|'));
   while (end != std::string_view::npos && end + 1 < identity.size()) {
     enclosing.emplace_back(identity.substr(0, end + 1));

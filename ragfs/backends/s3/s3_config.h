@@ -64,7 +64,7 @@ Result<MarkerMode> parse_marker_mode(std::string_view text);
 // Returns the backend identity of a mount, "s3:ENDPOINT|BUCKET/PREFIX/". `base` is KeyCodec::base().
 std::string identity_of(const S3Config& config, std::string_view base);
 // Returns the identities of all enclosing prefixes, starting with the whole bucket. Mounts of those see the same
-// objects.
+// objects. "s3:host|bucket/a/b/" gives "s3:host|bucket/" and "s3:host|bucket/a/".
 std::vector<std::string> enclosing_identities(std::string_view identity);
 
 }  // namespace ragfs::s3
