@@ -49,6 +49,7 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   py::list out;
   for (const AgentEntry& entry : entries) {
     const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
+    // The listing stops at kMaxLevels. If the caller asked for more, fail rather than omit this directory's contents.
     if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
       throw_error({"ValueError", "list_with_abstracts cannot list more than 64 levels; pass levels=64 or less"});
     }

@@ -29,7 +29,8 @@ struct PrivacySpan {
 bool is_sensitive_name(std::u32string_view name);
 
 // Returns disjoint spans in text order. `field` is the name of the field that holds `text`, if known; if that name is
-// sensitive, the whole text is one span, without an authorization scheme.
+// sensitive, the whole text is one span, unless it is a reference to a secret. For an authorization field, that span
+// starts after a leading "Bearer " or "Basic ".
 // Errors: ValueError if a limit above is exceeded.
 ClientResult<std::vector<PrivacySpan>> extract_credentials(std::u32string_view text,
                                                            std::optional<std::u32string_view> field);

@@ -440,6 +440,7 @@ std::string describe_unexpected_argument(const CLI::App& command, const CLI::App
   return describe_unknown("option", *option, nearest_option(command, program, *option));
 }
 
+// Reports a parse error. Replaces CLI11's message for an unknown option or command and for a missing command.
 ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError& error) {
   const CLI::App* innermost = &line.app();
   while (!innermost->get_subcommands().empty()) innermost = innermost->get_subcommands().front();
@@ -451,6 +452,7 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   std::string message = error.what();
   const std::vector<std::string> remaining = line.app().remaining(true);
   const auto word = std::ranges::find_if(remaining, [](const std::string& w) { return !w.starts_with('-'); });
+  // True if parsing stopped at `ragfs` or at a group such as `cache`. `word` is then the unknown command, if any.
   const bool incomplete = innermost->get_require_subcommand_min() > 0;
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr ||
       (incomplete && word == remaining.end() && !remaining.empty())) {

@@ -200,7 +200,7 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
     Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed);
     if (replaced && *replaced) return true;
     if (!replaced && replaced.error().code != ErrorCode::would_block) return replaced;
-    // The other writer holds its lock until its sync has finished.
+    // would_block: another writer has locked the file until its sync finishes. Back off; a mismatch is retried at once.
     if (!replaced) std::this_thread::sleep_for(std::chrono::microseconds(10 * attempt));
   }
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", path.text()));
@@ -331,6 +331,7 @@ FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView p
 
 FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
   if (is_internal_name(path.name())) return inner_->touch(ctx, path);
+  // For a missing file, inner_->touch() would create an empty file that is not sealed.
   Result<void> created = create(ctx, path);
   if (created || created.error().code != ErrorCode::already_exists) return created;
   return inner_->touch(ctx, path);
@@ -463,6 +464,7 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& c
 Result<std::vector<TreeEntry>> EncryptedFileSystem::tree(const Context& ctx, PathView path,
                                                          const TreeOptions& options) {
   TreeOptions inner_options = options;
+  // The guard file is removed from the result below, so request one more entry to still reach node_limit.
   const bool may_include_guard = path.is_root() && options.node_limit && *options.node_limit > 0;
   if (may_include_guard) ++*inner_options.node_limit;
   auto entries = inner_->tree(ctx, path, inner_options);

@@ -35,15 +35,15 @@ class GlobPattern {
   friend class GlobCompiler;
   // A pattern is compiled to the instructions of a nondeterministic finite automaton (NFA).
   enum class Op : uint8_t {
-    character,
-    any_in_component,
-    any,
-    one_of,
-    none_of,
-    split,
-    jump,
-    never,
-    accept,
+    character,         // consumes the character `code`
+    any_in_component,  // consumes any character except '/'
+    any,               // consumes any character, including '/'
+    one_of,            // consumes a character of a class
+    none_of,           // consumes a character outside a class
+    split,             // continues at both `target` and `target2`
+    jump,              // continues at `target`
+    never,             // this branch does not match
+    accept,            // the pattern matches if the path ends here
   };
   struct Instruction {
     Op op = Op::never;

@@ -36,6 +36,8 @@ std::unexpected<Error> missing_engine_file(std::string_view provider, std::strin
               fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
 }
 
+// Sets `plugin`, `in_process` and `command` for the engine `config.name`. `environment` holds the host's NAME=VALUE
+// variables, which env(1) sets. Errors: config.
 Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
                         const std::vector<std::string>& environment) {
   const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
@@ -85,10 +87,13 @@ Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, con
   add_option(config, "tenant_id", section.tenant_id);
   add_option(config, "cross_node", section.cross_node ? "1" : "0");
   add_option(config, "log_dir", log_dir);
-  // The connection to each worker may take the full timeout to fail.
+  // The default limit covers the start of the host. Add the SDK's timeout once per worker, because the connection to
+  // each worker may take that long to fail.
   config.connect_timeout_ms += section.connect_timeout_ms * static_cast<int64_t>(1 + section.other_workers.size());
+  // The provider reports `assumed` as its abilities if the engine is unreachable at startup. A host that connects later
+  // is rejected if it offers less, so these values must not exceed those that yuanrong_engine.cc reports.
   config.assumed.native_ttl = true;
-  config.assumed.atomic_put = 8;
+  config.assumed.atomic_put = 8;  // the SDK's limit of keys per transaction (kMaxTransactionKeys in the plugin)
   return config;
 }
 
@@ -127,10 +132,13 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   add_option(config, "replicas", std::to_string(section.replica_num));
   add_option(config, "preferred_segment", section.preferred_segment);
   add_option(config, "pin", section.pin);
+  // `may_resurrect` means that an erased value can reappear. In Mooncake this happens when a process that offloads to
+  // an SSD restarts: this one (`ssd_dir`) or another member of the cluster (the setting `may_resurrect`). The plugin
+  // reports the option back as an ability. `assumed` applies if the engine is unreachable at startup, and must agree.
   config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
   add_option(config, "may_resurrect", config.assumed.may_resurrect ? "1" : "0");
   config.disk = {.directory = section.ssd_dir, .state_dir = state_dir};
-  config.connect_timeout_ms = 20'000;
+  config.connect_timeout_ms = 20'000;  // to start the host and connect to Mooncake; the section has no such setting
   return config;
 }
 

@@ -79,6 +79,7 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
     return allowed ? write(WriteFlag::none) : allowed;
   }
   if (!request.append) return write(WriteFlag::create);
+  // WriteFlag::append needs an existing file. Create a missing one; if another writer creates it first, append again.
   Result<void> done = write(WriteFlag::append);
   if (!done && done.error().code == ErrorCode::not_found) done = write(WriteFlag::create_new);
   if (!done && done.error().code == ErrorCode::already_exists) done = write(WriteFlag::append);
@@ -105,6 +106,7 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     if (request.in_place() || !file->content) break;
     Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
+    // Retry if the content has changed (false) or another process has locked the file (would_block).
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
   const auto done = write_unconditionally(services, call, request);

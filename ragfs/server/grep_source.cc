@@ -56,7 +56,8 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
   });
   if (stopped) return fail(ErrorCode::cancelled, "the client stopped reading");
   if (done) return summary;
-  // Once the requested matches are complete, a failure only leaves open whether there are more.
+  // Once the requested matches are complete, a failure only leaves open whether there are more. A limit of 0 is
+  // reached before the search starts, so in that case an error other than a timeout, such as not_found, is returned.
   if (summary.count < limit || (limit == 0 && done.error().code != ErrorCode::timeout)) {
     return std::unexpected(done.error());
   }

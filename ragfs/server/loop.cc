@@ -7,6 +7,7 @@
 
 namespace ragfs::server {
 
+// The 1 tells Asio that only one thread runs `io_`. `guard_` keeps io_.run() from returning until stop().
 Loop::Loop() : io_(1), guard_(boost::asio::make_work_guard(io_)), timer_(io_) {}
 
 Loop::~Loop() { stop(); }
@@ -38,6 +39,7 @@ void Loop::close_idle() { closing_ = Closing::idle; }
 
 void Loop::close_all() {
   closing_ = Closing::all;
+  // close() does not modify `connections_`. A connection calls remove() later, when its coroutine has ended.
   for (Connection* connection : connections_) connection->close();
 }
 

@@ -23,6 +23,7 @@ std::string rfc3339(int64_t timestamp_ns) {
                      parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, timestamp_ns % kNsPerSec);
 }
 
+// Returns nanoseconds since 1970, or 0 if `text` is malformed. Assumes UTC and ignores any offset.
 int64_t parse_rfc3339(const std::string& text) {
   struct tm parts{};
   const char* rest = strptime(text.c_str(), "%Y-%m-%dT%H:%M:%S", &parts);

@@ -37,7 +37,7 @@ return redis.call('HGET', KEYS[2], 'create_request') == ARGV[3] and 1 or 0
 )lua";
 
 // KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
-// Returns false if the queue does not exist.
+// Returns false if the queue does not exist. NX keeps a retry from adding a message that is still stored.
 constexpr std::string_view kPush = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 if redis.call('SET', KEYS[2], ARGV[3], 'NX') then
@@ -51,6 +51,8 @@ return 1
 // ARGV: queue, message key prefix, instance ID, heartbeat TTL in ms, visibility timeout in seconds ('0' = none), new ID
 // for a redelivered message.
 // Returns the message, '' if the queue is empty, or false if it does not exist. Skips messages that Redis has evicted.
+// The first loop redelivers a message whose visibility timeout has expired, and replaces the quoted ID in its JSON
+// text. If there is no such message, the second loop takes the next pending one.
 constexpr std::string_view kTake = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 redis.call('SET', KEYS[4], '1', 'PX', ARGV[4])

@@ -36,7 +36,7 @@ struct RedisClient::Session {
         executor(context, *router) {}
 
   ClientContext context;
-  Incarnation incarnation;
+  Incarnation incarnation;  // the router requires and updates it; RedisClient does not read it
   std::unique_ptr<Router> router;
   Executor executor;
 };

@@ -15,6 +15,7 @@ namespace {
 int create_shared_memory(uint64_t size_bytes) {
   int fd = ::memfd_create("ragfs-engine", MFD_CLOEXEC);
   if (fd >= 0 || (errno != ENOSYS && errno != EPERM)) return fd;
+  // The kernel lacks memfd_create(), or a seccomp filter forbids it. Use an unlinked file instead.
   char name[] = "/dev/shm/ragfs-engine-XXXXXX";
   fd = ::mkostemp(name, O_CLOEXEC);
   if (fd < 0) return fd;

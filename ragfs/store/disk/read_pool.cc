@@ -38,7 +38,7 @@ void ReadPool::work() {
       queue_.pop_front();
     }
     job->work();
-    job->work = nullptr;
+    job->work = nullptr;  // releases the job's captures before run() returns `done`
     job->finished.set();
   }
 }
