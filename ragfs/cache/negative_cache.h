@@ -1,8 +1,9 @@
 // NegativeCache: remembers for a short time that a path does not exist.
 //
-// It is local to the process and holds only not_found results for the names that the policy lists. An entry carries the
-// sequence number and epoch of its backend read, and CacheReader validates it like any other entry. A hit does not
-// extend its TTL. Mutations also erase entries, because their records may be dropped before the entry expires.
+// It is local to the process and holds only not_found results for the paths that `negative_names` and
+// `negative_only_prefixes` select (policy.h). An entry carries the sequence number and epoch of its backend read, and
+// CacheReader validates it like any other entry. A hit does not extend its TTL. Mutations also erase entries, because
+// their records may be dropped before the entry expires.
 // Bounds: at most `max_entries`; a full cache accepts no new entries.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -28,11 +28,13 @@ class CacheMerger {
     if (out_.provider == "redis") merge_redis(out_.redis, openviking_.redis);
     if (out_.provider != "dynamic") return;
     merge("dynamic.library", out_.dynamic.library, openviking_.dynamic.library);
-    // OpenViking's inline parameters apply unless the file names a parameter file.
+    // OpenViking passes its parameters as text (given_params), which overrides params_file. They are therefore copied
+    // only if the file does not set params_file.
     merge("dynamic.params_file", out_.dynamic.given_params, openviking_.dynamic.given_params);
   }
 
  private:
+  // Whether the file sets this cache key. Config::places has an entry for each key that the parser found.
   bool is_set(const std::string& key) const { return file_.places.contains("storage.agfs.cache." + key); }
 
   template <typename T>

@@ -23,13 +23,14 @@ inline constexpr std::string_view kSystemAccount = "_system";
 
 class KeyRing {
  public:
-  // `key_source` is OpenViking's code for where the root key is kept (1 = a local file); files record it unchecked. The
-  // keys of accounts beyond `max_cached_keys` are derived on every use.
+  // `key_source` is OpenViking's code for where the root key is kept (1 = a local file); it is written to each file and
+  // ignored when reading. The keys of accounts beyond `max_cached_keys` are derived on every use.
   explicit KeyRing(const SecretKey& root, uint8_t key_source = 1, size_t max_cached_keys = 4096);
 
   // Encrypts `content` with the key of `account`. Errors: internal (OpenSSL).
   Result<std::string> seal(std::string_view account, std::string_view content) const;
-  // Decrypts a file. Tries the keys of `accounts` in order, because the format does not record the account.
+  // Decrypts a file. Tries the keys of `accounts` in order, because the format does not record the account, and
+  // another mount or upstream RAGFS may have chosen a different account for the same path.
   // Errors: those of Sealer::open() for the last key that was tried.
   Result<Bytes> open(std::span<const std::string_view> accounts, std::string_view sealed) const;
 

@@ -47,7 +47,7 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
                                                              std::span<const PathLockRequest> requests,
                                                              bool make_parents) {
-  // Lock files are written without the caller's root, so a symlink that leaves the root must be rejected first.
+  // Writes of lock files are not confined to ctx.root, so stat() must first reject a symlink that leaves that root.
   for (const PathLockRequest& request : requests) {
     if (!ctx.is_confined() || request.path == ctx.root.view()) continue;
     auto parent = inner_->stat(ctx, request.path.parent());

@@ -1,10 +1,14 @@
 // PathLockFileSystem: takes the user-visible path lock around each mutation.
 //
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
-// its target. A batch takes all its locks together; if the lock file of an item cannot be created, the items are locked
-// and run one at a time. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with
-// disable_auto_pathlock. A call with a lease must be covered by it. Internal files, /queue and /serverinfo are not
-// locked.
+// its target. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with ctx.disable_auto_pathlock. A
+// call with ctx.lease_ref takes no lock either, but fails unless that lease covers its paths. The control backends
+// /queue and /serverinfo are never locked, nor are RAGFS's own files (is_internal_name() in fs/names.h).
+//
+// With pathlock.provider `filesystem`, each lock is also a lock file in the backend, so that other processes see it
+// (leases/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
+// A batch takes all its locks together. After such a failure it locks and runs its items one at a time, so that one
+// invalid path does not fail the other items.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -41,12 +45,14 @@ class PathLockFileSystem final : public FileSystemWrapper {
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
  private:
-  // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed.
+  // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed. `make_parents` creates the missing
+  // parent directories of the lock files. Only copies set it, because a copy creates the parents of its target.
   Result<PathLocks::Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
   Result<PathLocks::Guard> lock_exact(const Context& ctx, PathView path) {
     return lock(ctx, {{path, PathLockKind::exact}});
   }
-  // Like PathLocks::hold(), with the checks and errors that lock files need.
+  // Calls PathLocks::hold() for the provider `filesystem`. First rejects a parent that leaves ctx.root through a
+  // symlink. If a parent is missing or is a file, the error names the caller's path instead of the lock file.
   Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
                                            bool make_parents);
 

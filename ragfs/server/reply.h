@@ -14,6 +14,7 @@
 namespace ragfs::server {
 
 HttpResponse json_reply(const Json& json, unsigned status = 200);
+// Returns {"message": message}.
 HttpResponse message_reply(std::string_view message, unsigned status = 200);
 // Returns {"error": text, "kind": "not_found"} with the status that status_of() gives the error's code.
 HttpResponse error_reply(const Error& error);
@@ -22,7 +23,8 @@ unsigned status_of(ErrorCode code);
 
 // Returns the file metadata in the format of AGFS: {"name", "size", "mode", "modTime", "isDir", "meta"}.
 Json file_json(const FileInfo& info);
-// Returns the reply of a walk: `document`, plus "skipped" and "skipped_count" if the walk skipped anything.
+// Returns the reply of a recursive directory walk: `document`, plus "skipped" and "skipped_count" if the walk skipped
+// any path for lack of permission.
 Json with_skipped(Json document, const SkippedPaths& skipped);
 // Formats nanoseconds since the Unix epoch, such as "2026-01-31T23:59:59.123456789Z".
 std::string rfc3339(int64_t ns);

@@ -50,7 +50,8 @@ struct SqlTime {
 
 int64_t new_version() { return static_cast<int64_t>(random_u64() >> 1); }
 
-// The value of the column `dir` for the children of `dir`: "/d/" for /d.
+// The value of the column `dir` for the children of `dir`: "/d/" for /d. The database generates that column from
+// `path`. The root row also gets "/", so queries for children exclude it with `path <> '/'`.
 std::string dir_key(PathView dir) { return dir.is_root() ? "/" : fmt::format("{}/", dir.text()); }
 
 // All paths below `dir` sort between `first` and `end`, because '0' follows '/' in ASCII.
@@ -100,6 +101,7 @@ Result<QueryResult> FileTable::checked(PathView path, Result<QueryResult> result
   if (result) return result;
   Error error = std::move(result.error());
   failed_ = true;
+  // A duplicate key means that a concurrent transaction has created the path. A retry will find its row.
   had_conflict_ = error.code == ErrorCode::would_block || error.code == ErrorCode::already_exists ||
                   error.code == ErrorCode::network;
   return fail(error.code, fmt::format("{}: {}", path.text(), error.message), error.sys_errno);
@@ -359,6 +361,7 @@ Result<void> FileTable::erase_below(PathView dir) {
 Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
   if (auto valid = check_new(to); !valid) return valid;
   const std::string_view old = from.text();
+  // `rest` is the 1-based position in `path` after the prefix `old`, as Dialect::moved_path expects it.
   // SQL positions count bytes or characters; UTF-8 continuation bytes (10xxxxxx) start no character.
   const auto characters = std::ranges::count_if(old, [](char byte) { return (byte & 0xc0) != 0x80; });
   const int64_t rest = (dialect_.counts_bytes ? static_cast<int64_t>(old.size()) : characters) + 1;

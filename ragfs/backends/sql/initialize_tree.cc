@@ -1,5 +1,6 @@
 // initialize_tree(): the schema setup that all three databases share. The table `file_tree` has a single row with the
-// tree ID, a UUID that is part of the backend identity. The root's mode 493 is 0755.
+// tree ID, a UUID that is part of the backend identity. That row's primary key, the column `one`, is always 1.
+// The root's mode 493 is 0755.
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
@@ -9,6 +10,7 @@
 namespace ragfs {
 namespace {
 
+// Runs an INSERT. A duplicate key is not an error, because another process may be initializing the same database.
 Result<void> ensure_row(sql::Connection& connection, std::string_view statement, const sql::Param& param) {
   const auto added = connection.run(statement, {&param, 1}, Deadline::never());
   if (!added && added.error().code != ErrorCode::already_exists) return std::unexpected(added.error());
@@ -25,6 +27,7 @@ Result<std::string> stored_tree_id(sql::Connection& connection) {
 }  // namespace
 
 Result<std::string> initialize_tree(sql::Connection& connection) {
+  // Matches no row, but fails if `files` lacks one of these columns and therefore belongs to another application.
   const auto probe =
       connection.run("SELECT dir, version, parts, mod_nanos, data FROM files WHERE path = ''", {}, Deadline::never());
   if (!probe) {
@@ -42,6 +45,7 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
   const std::string id = random_uuid();
   if (ready) ready = ensure_row(connection, "INSERT INTO file_tree (one, id) VALUES (1, ?)", std::string_view(id));
   if (!ready) return std::unexpected(std::move(ready.error()));
+  // Read the ID back, because another process may have inserted its own ID first.
   auto stored = stored_tree_id(connection);
   if (stored && stored->empty()) return fail(ErrorCode::config, "the table `file_tree` was not created by sqlfs");
   return stored;

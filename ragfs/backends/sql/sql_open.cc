@@ -71,10 +71,12 @@ Result<std::string> prepare(const SqlConfig& config, sql::Connection& connection
 // Records in `traits` what a commit on `connection` survives.
 Result<void> probe_durability(const SqlConfig& config, sql::Connection& connection, FileSystemTraits& traits) {
   if (config.database == Database::sqlite) {
+    // The order is none < atomic < sync. A database file in WAL mode provides at least `atomic`.
     traits.durability = traits.process_local ? Durability::none : std::max(config.durability, Durability::atomic);
     return {};
   }
   const bool postgres = config.database == Database::postgresql;
+  // CONCAT() converts the numeric setting to text.
   const auto result = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
                                               : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
                                      {}, Deadline::never());
@@ -85,6 +87,7 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
     traits.durability = Durability::none;
     traits.durability_limit = "the PostgreSQL server runs with fsync=off";
   } else if (postgres && row[1].text == "off" && config.durability != Durability::sync) {
+    // With durability `sync`, PostgresConnection::begin() turns synchronous_commit on for each transaction.
     traits.durability = Durability::atomic;
     traits.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
   } else if (!postgres && (row[0].text == "0" || row[0].text == "2")) {
@@ -109,6 +112,7 @@ Result<void> SqlConfig::validate() const {
     return fail(ErrorCode::config,
                 fmt::format("max_file_bytes: {} is not allowed; it must be 1 to {}", max_file_bytes, kMaxFileBytes));
   }
+  // Checks only pool_size. open() chooses the real number of writers.
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/coherence/rules.h"  // rule_enabled() is true unless a test disables the rule
 
 namespace ragfs {
 
@@ -215,6 +215,7 @@ size_t RecordTable::fold(size_t limit, const std::function<void(const RecordName
   size_t dropped = 0;
   for (const Candidate& child : candidates) {
     const std::span<const uint64_t> ancestors(child.ancestors);
+    // Raise the parent's record first, so that one of the two records always invalidates the child's old entries.
     fold({ancestors.back(), ancestors.first(ancestors.size() - 1)}, child.value);
     RAGFS_PAUSE_POINT("fold.between_parent_and_child");
     if (drop(child.id, child.value)) ++dropped;

@@ -34,6 +34,7 @@ struct HttpRequest {
   Pairs headers;
   std::string_view body;         // must stay valid until the request has completed
   int64_t stall_timeout_ms = 0;  // the request fails if no byte is transferred for this long
+  // A longer response body fails the request with HttpFault::permanent.
   size_t max_response_bytes = SIZE_MAX;
   bool bypass_proxy = false;  // ignore http_proxy and similar variables
 };
@@ -78,7 +79,8 @@ class HttpSession {
   void collect(std::vector<Completion>& completed);
   void fail_stalled(std::vector<Completion>& completed);
   std::unique_ptr<Transfer> release(const void* easy);  // ends the transfer of a CURL ("easy") handle
-  void watch_sockets(void* easy);                       // makes a child of fork() lose its copies of the sockets
+  // Applies close_on_fork() to each socket that `easy` opens, so that a child of fork() keeps no connection alive.
+  void watch_sockets(void* easy);
 
   const HttpLimits limits_;
   void* multi_;              // CURLM
@@ -89,7 +91,8 @@ class HttpSession {
 
 class HttpSessionPool {
  public:
-  // Lends at most `max_sessions` sessions at a time. A child of fork() starts with an empty pool.
+  // Lends at most `max_sessions` sessions at a time. A child of fork() starts with an empty pool: abandon()
+  // resets the members without destroying the sessions, whose connections still belong to the parent.
   HttpSessionPool(HttpLimits limits, size_t max_sessions)
       : limits_(std::move(limits)),
         max_sessions_(max_sessions),

@@ -69,7 +69,8 @@ std::vector<MYSQL_BIND> make_bindings(std::span<const Param> params) {
 // a thread-local variable.
 class MariadbConnection::Call {
  public:
-  // While `connecting`, the library may open a new socket at any time, so fork() is admitted only during wait().
+  // While `connecting`, the library may open a new socket at any time, and a child of fork() must not inherit it.
+  // DeferFork therefore blocks fork(), except during wait(), which first applies close_on_fork() to the socket.
   Call(MariadbConnection& connection, Deadline deadline, bool connecting = false)
       : connection_(connection), deadline_(deadline), outer_(std::exchange(current_, this)) {
     if (connecting) defer_fork_.emplace();
@@ -139,6 +140,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
   mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &use_tls);
   mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
   if (use_tls != 0 && !address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
+  // CLIENT_FOUND_ROWS makes an UPDATE count the matched rows, even if unchanged, as SQLite and PostgreSQL do.
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
                          address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,

@@ -53,7 +53,8 @@ class MariadbConnection final : public Connection {
   const std::string name_;  // server URL for error messages
   // The longest wait without data. It includes the lock timeout, because a server that waits for a lock sends nothing.
   const int64_t stall_timeout_ms_;
-  // SET statements for the isolation level and the lock timeout. begin() repeats them for every transaction.
+  // SET statements for the isolation level and the lock timeout. begin() repeats them for every transaction, because a
+  // connection pooler may run each transaction in a different session.
   std::string settings_;
   uint64_t max_packet_bytes_ = 0;   // the server's max_allowed_packet
   std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait

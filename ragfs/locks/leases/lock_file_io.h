@@ -1,9 +1,13 @@
 // LockFileIo: reads and changes individual lock files, and searches for lock files that conflict with a lock.
 //
-// Lock files are accessed directly in the backend, below the cache and the encryption. All paths are absolute paths of
-// the mount table. The object does not remember which locks are held (FileLeaseStore does).
+// Lock files are accessed directly in the backend, below the cache and the encryption. There is one exception: in a
+// backend with implicit directories (S3), creating or removing a lock file can make its parent directories appear or
+// disappear. These two operations then pass through the mount's cache, which invalidates the affected listings.
+// All paths are absolute paths of the mount table. FileLeaseStore, not this class, remembers which locks are held.
+//
 // A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
-// object has abandoned it: an unreachable backend kept it from being removed, or may still create it.
+// object has abandoned it. A token is abandoned when remove() fails, or when create() has an unknown outcome. Its file
+// may then exist although no lock is held, so this process may delete the file without waiting for it to expire.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -32,8 +36,9 @@ class LockFileIo {
   // `foreign`: the file holds another owner's token.
   enum class Update : uint8_t { done, missing, foreign };
 
-  // `table` is the mount table, whose mounts are StatsFileSystems. `backends` has, at the same paths, the backends of
-  // the mounts that other processes can reach.
+  // `table` is the instance's mount table, used for the changes that the cache must see. Each of its mounts must be a
+  // StatsFileSystem, because Location::writer() casts to that type. `backends` maps the same mount points to the
+  // unwrapped backends. It contains only the shared mounts: those that other processes can reach.
   LockFileIo(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : table_(std::move(table)), backends_(std::move(backends)), expire_ms_(expire_ms) {}
 
@@ -47,7 +52,7 @@ class LockFileIo {
   Result<std::vector<std::string>> list(std::string_view dir) const;
 
   // Returns a token of another owner that conflicts with a lock of `path`. Does not descend into other mounts.
-  // Errors also: internal `invalid lock token: ...` until the damaged file is stale.
+  // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   Result<std::optional<LockConflict>> find_conflict(const std::string& path, bool tree, std::string_view owner,
                                                     StaleTokens stale);
   // Removes a lock file if it is stale. Returns whether the file is gone.
@@ -59,8 +64,11 @@ class LockFileIo {
   Result<std::optional<LockToken>> read(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
-  // Replaces the token `stored` by `next`, and updates `stored`. A token of the same owner with another time is
-  // accepted in place of `stored` unless `exact` is set. `stop` may be nullptr.
+  // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
+  // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
+  // That token is replaced too, unless `exact` is set; the result is then `foreign`. Set `exact` for a handed-off
+  // lease, because upstream adopts a token without changing its owner.
+  // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const std::atomic<bool>* stop) const;
   // Removes the file if it still belongs to the owner of `stored`.
@@ -73,7 +81,8 @@ class LockFileIo {
     std::shared_ptr<FileSystem> backend;  // of backends_
     // The path relative to the mount.
     PathView within() const { return path.view().relative_to(mount.path); }
-    // The layer through which lock files are created and removed.
+    // Returns the file system that creates and removes lock files: `backend`, or, if its directories are implicit, the
+    // layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
   };
   struct Candidate {
@@ -81,12 +90,14 @@ class LockFileIo {
     bool trees_only = false;  // an ancestor's exact lock does not conflict
   };
 
+  // Returns nullopt if `path` is invalid or not in a shared mount.
   std::optional<Location> locate(std::string_view path) const;
   Result<std::optional<LockConflict>> check_all(const std::vector<Candidate>& candidates, std::string_view owner,
                                                 StaleTokens stale);
   Result<std::optional<LockConflict>> check(const Location& file, const Result<Bytes>& content, bool trees_only,
                                             std::string_view owner, StaleTokens stale);
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
+  // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
@@ -104,8 +115,9 @@ class LockFileIo {
   std::map<std::pair<std::string, std::string>, int64_t> abandoned_ RAGFS_GUARDED_BY(mutex_);
 };
 
-// Attempts of an operation on a lock file that another process is changing, and the pause between two of them.
+// The maximum number of attempts of an operation on a lock file that another process is changing.
 inline constexpr int kMaxLockFileAttempts = 20;
+// Sleeps for `attempt` milliseconds.
 void pause_before_retry(int attempt);
 
 }  // namespace ragfs

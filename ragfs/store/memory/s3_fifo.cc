@@ -13,6 +13,7 @@ constexpr size_t kMinGhosts = 64;
 constexpr uint64_t kProbationShare = 32;     // above 1/32 of the bytes, each eviction scans the probation queue
 constexpr uint32_t kProbationInterval = 16;  // below that share, every 16th eviction still scans it
 
+// The index holds one reference. Any further one belongs to a reader or to an operation in progress.
 bool is_pinned(const Entry* entry) { return entry->refs() > 1; }
 bool is_expired(const Entry* entry, uint64_t now_ms) {
   return entry->expires_ms() != 0 && entry->expires_ms() <= now_ms;
@@ -73,7 +74,7 @@ void S3Fifo::move_to_main(Entry* entry, uint8_t frequency) noexcept {
 bool S3Fifo::use_small_queue(const EvictionScope& scope, int skipped_in_small, int skipped_in_main) const noexcept {
   // The only entry of the small queue is the newest object, so keep it unless the main queue is empty.
   const bool is_due = main_.count == 0 || (small_.count > 1 && small_.bytes * kSmallShare > bytes());
-  if (scope.shares == nullptr) return is_due;
+  if (scope.shares == nullptr) return is_due;  // the eviction is not restricted to one owner
   if (is_due) return skipped_in_small < kMaxScanned / 2 || main_.count == 0;
   return skipped_in_main >= kMaxScanned / 2 && small_.count != 0;
 }
@@ -85,6 +86,7 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
   since_probation_ = 0;
   for (int scanned = 0; scanned < kMaxScanned && probation_.count != 0; ++scanned) {
     Entry* entry = probation_.oldest;
+    // Unlike the scan in evict(), this scan ends at the first entry of another owner.
     if (!scope.covers(entry->key())) return nullptr;
     probation_.remove(entry);
     const uint8_t frequency = entry->frequency();
