@@ -70,7 +70,8 @@ ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& refere
     return fail_with("AGFSInvalidOperationError", fmt::format("ambiguous OID prefix {} matches {} commits: {}",
                                                               reference, commits.size(), fmt::join(commits, ", ")));
   }
-  auto same_name = branch(reference);  // such as "2024"
+  // No commit matches. The reference may be a branch whose name consists of hex digits, such as "2024".
+  auto same_name = branch(reference);
   if (!same_name) return std::unexpected(std::move(same_name.error()));
   if (!*same_name) return fail_with("AGFSNotFoundError", "no commit found matching OID prefix " + reference);
   return **std::move(same_name);

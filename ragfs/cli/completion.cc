@@ -40,7 +40,7 @@ CompletionWords collect_words() {
   CompletionWords out;
   out.descriptions = describe_commands();
   for (const CommandDescription& command : out.descriptions) {
-    if (command.name.empty()) {
+    if (command.name.empty()) {  // the program itself
       out.globals = flags_of(command);
       out.globals.emplace_back("--help");
       continue;
@@ -123,7 +123,8 @@ complete -F _ragfs ragfs
 }
 
 std::string zsh_script() {
-  // zsh runs the bash function through bashcompinit, so only one script needs maintenance.
+  // zsh runs the bash function through bashcompinit, so only one script needs maintenance. zsh has no mapfile, so the
+  // script defines a replacement for the one form used: `mapfile -t NAME` reads standard input into the array NAME.
   return "#compdef ragfs\nautoload -U +X bashcompinit && bashcompinit\n"
          "mapfile() { shift; local name=\"$1\"; shift; local -a lines; lines=(\"${(@f)$(cat)}\"); "
          "[[ ${#lines} -eq 1 && -z \"$lines[1]\" ]] && lines=(); eval \"$name=(\\\"\\${lines[@]}\\\")\"; }\n" +
@@ -204,6 +205,7 @@ ExitCode run_complete_paths(Session& session, const std::string& prefix) {
   if (!entries) return ExitCode::ok;
   sort_entries(*entries);
   for (const FileInfo& info : *entries) {
+    // Skip names with control or invisible characters, which the shell would print to the terminal unescaped.
     if (!info.name.starts_with(name) || escape_for_terminal(info.name) != info.name) continue;
     session.console().line(parent + info.name + (info.is_dir() ? "/" : ""));
   }

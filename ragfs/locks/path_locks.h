@@ -4,8 +4,8 @@
 // parent's leases. The cache's per-path mutation lock is separate and is always taken as well.
 //
 // hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
-// It then locks in the LeaseManager, unless there is no store and leases() was never called, so that no lease can
-// exist.
+// It then locks in the LeaseManager. It skips this step if there is no store and leases() was never called, because no
+// lease can exist then.
 // "Provider" here is the setting pathlock.provider (`memory`, `filesystem` or `cache`), not a cache provider.
 // Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
@@ -26,7 +26,8 @@
 namespace ragfs {
 
 struct PathLocksConfig {
-  int64_t expire_ms = 30'000;  // lifetime of a token in the store without renewal
+  // Lifetime of a token without renewal. A token represents a lock in the LeaseStore, where other processes see it.
+  int64_t expire_ms = 30'000;
   // Called once per process. Empty for the provider `memory`.
   std::function<std::unique_ptr<LeaseStore>()> make_store;
   // Called for each new lease, except in a child of fork().
@@ -46,7 +47,7 @@ class PathLocks {
   // The automatic lock of one mutation. The destructor releases it.
   struct Guard {
     PathLockTable::Held queued;
-    LeaseManager::Hold granted;
+    LeaseManager::Hold granted;  // empty if hold() skipped the LeaseManager
   };
   // Waits up to `timeout_ms` (0 = one attempt). `make_parents` allows creating the directories of lock files.
   // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the

@@ -109,6 +109,8 @@ Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset
 }
 
 Result<bool> LocalFileSystem::has_changed(PathView path, const OpenFile& file) const {
+  // The order matters. A rewrite sets the mtime before it unlocks, so a rewrite that overlapped the read either still
+  // holds the lock or is visible to the fstat below. In the opposite order, it could finish between the two checks.
   if (RewriteLock::is_held(files_, file.fd.get())) return true;
   struct stat after = {};
   const int result = stat_fd(files_, file.fd.get(), after);
@@ -139,6 +141,8 @@ Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t 
     const Result<bool> changed = has_changed(path, *file);
     if (!changed) return std::unexpected(changed.error());
     if (!*changed) return data;
+    // One retry is enough, because the lock excludes whole-file rewrites. Unlike read_file(), this function does not
+    // promise a snapshot if an append, an offset write or another program changes the file.
     const auto lock = block_rewrites(call.ctx, path, *file);
     if (!lock) return std::unexpected(lock.error());
     return read_once();
@@ -149,6 +153,7 @@ std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path
   std::array<char, kSmallFileBytes> buffer;
   ssize_t bytes_read = 0;
   const StableRead read(clock_);
+  // StableRead needs file times from the local clock. Without them, only refresh the status for the caller's slow path.
   if (local_clock_device_ != 0) {
     bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
   }
@@ -157,6 +162,8 @@ std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path
     return Result<FileContent>(std::unexpect, std::move(checked.error()));
   if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
+  // The RewriteLock is not tested. A rewrite in progress has a recent ctime, which unchanged() rejects. This assumes
+  // that the writer does not stall for longer than StableRead's margin of two seconds.
   if (!whole || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) return std::nullopt;
   return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
                              meta_of(file.status, file.via_symlink));

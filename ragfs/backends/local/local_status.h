@@ -15,8 +15,12 @@ inline constexpr mode_t kPermissionBits = 07777;
 
 inline int64_t to_ns(const struct timespec& time) { return time.tv_sec * 1'000'000'000LL + time.tv_nsec; }
 
+// Returns the result of stat(), or an entry of a listing. A file with several hard links is marked as aliased.
 FileInfo info_of(std::string_view name, const struct stat& status);
+// Returns the metadata of a read or write. A file that is reached through a symlink, or has several hard links, is not
+// cacheable.
 FileMeta meta_of(const struct stat& status, bool via_symlink);
+// Returns the file's version: 15 binary bytes derived from its ctime, inode number, size and mtime.
 std::string version_of(const struct stat& status);
 
 // Returns whether two stat results of the same file have equal size, mtime and ctime.

@@ -40,6 +40,7 @@ Error Executor::handle_error_reply(NodePool& pool, const RespValue& reply) {
 }
 
 Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadline deadline) {
+  // After any failure of the replica, the commands are sent to the primary below.
   if (keyed.allow_replica) {
     if (const auto replica = router_.replica()) {
       auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, /*repeatable=*/true);

@@ -15,13 +15,14 @@
 
 namespace ragfs::redis {
 
-// Encoded commands whose keys are all in one slot.
+// Encoded commands whose keys are all in one cluster hash slot. A redirect resends all of them, so a write must be a
+// single command or one MULTI/EXEC transaction. Commands without a key, such as WAIT, may follow.
 struct KeyedCommands {
   uint16_t slot = 0;
   std::string_view commands;
   size_t reply_count = 1;
-  bool repeatable = false;  // safe to execute twice
-  bool allow_replica = false;
+  bool repeatable = false;     // safe to execute twice
+  bool allow_replica = false;  // for reads: try a replica first, and the primary after any failure
 };
 
 class Executor {
@@ -40,7 +41,8 @@ class Executor {
     size_t count = 0;
     std::function<uint16_t(size_t)> slot;              // returns the slot of an item
     std::function<void(size_t, std::string&)> append;  // encodes the command of an item
-    // Optional commands that end each pipeline. If check_suffix() rejects their replies, all its items fail.
+    // Optional commands that end each pipeline, such as WAIT after writes. If check_suffix() rejects their replies, all
+    // items of that pipeline fail.
     std::string_view suffix;
     size_t suffix_replies = 0;
     std::function<Result<void>(std::span<const RespValue>)> check_suffix;

@@ -66,6 +66,7 @@ class EmbeddedProvider final : public CacheProvider {
   MemoryTier::Item item_for(const CacheKey& key, const ValueParts& value, const PutOptions& options) const;
 
   // Deletes the key from disk. Until the guard is destroyed, the key cannot move between memory and disk.
+  // Returns nullopt if no disks are configured.
   std::optional<SecondTier::ChangeGuard> begin_change(const CacheKey& key, Deadline deadline);
 
   const std::unique_ptr<SecondTier> second_;  // may be null; must outlive memory_, which evicts into it
@@ -74,7 +75,7 @@ class EmbeddedProvider final : public CacheProvider {
   const ProviderCapabilities capabilities_;
   const std::string incarnation_;
   std::atomic<bool> closed_{false};
-  std::atomic<bool> purging_{false};
+  std::atomic<bool> purging_{false};  // erase_prefixes() is running; a concurrent call fails with would_block
 };
 
 }  // namespace ragfs

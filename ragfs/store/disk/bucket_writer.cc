@@ -16,7 +16,7 @@ Result<size_t> BucketWriter::write(std::span<const DiskRecord> records,
                                    const std::function<bool(const DiskRecord&)>& is_live) {
   if (records.empty()) return size_t{0};
   if (!status_.usable()) return status_.unavailable();
-  uint64_t data_end = 0;
+  uint64_t data_end = 0;  // includes the padding that place_record() inserts
   uint64_t oldest = UINT64_MAX;
   PendingTombstones::HashSet hashes;
   for (const DiskRecord& record : records) {
@@ -132,7 +132,8 @@ size_t BucketWriter::add_to_index(uint32_t id, uint64_t data_bytes, std::span<co
 std::unexpected<Error> BucketWriter::abort_bucket(uint32_t id, int result) {
   counters_.add(DiskCounter::write_failures);
   files_.remove(id);
-  // The reclaimer's thread both frees space and runs the read-back test (probe) that an I/O error makes due.
+  // record_failed_write() returns true if the disk should be tested. The reclaimer's thread runs that test, and also
+  // frees space.
   if (prober_.record_failed_write(result) || result == -ENOSPC) reclaimer_.wake();
   if (result == -EDQUOT) reclaimer_.on_quota_exceeded();
   if (result == -ECANCELED) return status_.unavailable();  // the disk is fenced

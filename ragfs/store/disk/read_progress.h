@@ -16,7 +16,8 @@ namespace ragfs {
 
 class ReadProgress {
  public:
-  // The disk is stalled if no read completes for this long. The shorter time applies while it is saturated.
+  // The disk is stalled if no read completes for this long. The shorter time applies while it is saturated, because
+  // more callers are blocked then.
   static constexpr int64_t kStallMs = 500;
   static constexpr int64_t kSaturatedStallMs = 50;
 

@@ -53,7 +53,8 @@ class DiskIndex {
   bool insert(const DiskIndexEntry& entry) {
     return pending_tombstones_.insert_if_live(entry.hash, entry.generation, [&] { return upsert(entry, true); });
   }
-  // Like insert(), but keeps an existing entry of the same generation.
+  // Like insert(), but keeps an existing entry of the same generation. Recovery reads the newest buckets first, so that
+  // entry points to the newer copy.
   bool insert_recovered(const DiskIndexEntry& entry) {
     return pending_tombstones_.insert_if_live(entry.hash, entry.generation, [&] { return upsert(entry, false); });
   }
@@ -73,8 +74,8 @@ class DiskIndex {
     if (was_indexed) shard.table.erase(entry);
     return {was_indexed, in_flight};
   }
-  // Hides the entry from lookups. It stays in the index because its bucket still lists the record: remove() must find
-  // it so that a tombstone is logged.
+  // Hides the entry from lookups, after a read found the record corrupt or its data file missing. It stays in the index
+  // because its bucket still lists the record: remove() must find it so that a tombstone is logged.
   void mark_unreadable(uint64_t hash, uint32_t bucket) {
     Shard& shard = shard_of(hash);
     const MutexLock lock(shard.mutex);

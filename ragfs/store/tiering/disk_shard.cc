@@ -68,6 +68,8 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
   DiskTierEvents events;
   events.log = shared_->log;
   events.on_fence = [shared = shared_] { shared->wake_control_thread(); };
+  // Reinsertion: when the tier evicts or purges a bucket, the records that it wants to keep return to the queue. The
+  // ticket is taken before they are read, so that offer() rejects a record whose key was put or erased since then.
   events.before_reinsert = [this] { return shared_->changes.now(); };
   events.reinsert = [this](DiskRecord record, uint64_t ticket) { offer(std::move(record), ticket); };
   return DiskTier::open(config_.disk, std::move(events), files, index_);
@@ -233,6 +235,7 @@ void DiskShard::write(const std::vector<DiskRecord>& batch) {
   back_off();
 }
 
+// Ends after a drain or close(). After a fence for a disk failure it is idle until one of the two happens.
 void DiskShard::write_loop() {
   Deadline until;
   while (true) {
@@ -291,7 +294,7 @@ void DiskShard::close(Deadline deadline) {
     changed_.notify_all();
   }
   queue_.request_flush();
-  queue_.stop();
+  queue_.stop();  // rejects new offers; the writer still takes and writes the queued records
   if (writer_finished_.wait_until(deadline)) {
     writer_.join();
   } else {
@@ -307,6 +310,7 @@ void DiskShard::close(Deadline deadline) {
 void DiskShard::expire_tasks() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns < next_expiry_ns_) return;
+  // Check four times per task timeout. kMaxBackoffMs only caps that interval; expiry is independent of back_off().
   next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kMaxBackoffMs) * 1'000'000 / 4;
   const size_t expired = queue_.expire(config_.flush_ms + config_.task_timeout_ms);
   if (expired == 0) return;
@@ -328,6 +332,9 @@ void DiskShard::tick() {
     add(OffloadCounter::released, released);
     store_log(shared_->log, fmt::format("action=release_offload_queue dir={} objects={}", directory(), released));
   }
+  // DiskTier::release() frees the index and closes the unused descriptors, and returns true if none is left open. It is
+  // called on every tick after a fence. Its result is reliable only if the writer has already closed the tier, so
+  // `closed` is read first.
   const bool closed = writer_finished_.is_set();
   if (!disk_->release() || !closed) return;
   if (disk_->fence().reason().reason == FenceReason::kDrained) {

@@ -82,6 +82,7 @@ SecondTier::~SecondTier() { close(Deadline::in_ms(0)); }
 // --- reading ---
 
 std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadline deadline, bool prefetched) {
+  // Taken before the read, so that promote() rejects the value if the key is put or erased in the meantime.
   const uint64_t ticket = shared_->changes.now();
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.read_timeout_ms));
   std::optional<DiskHit> hit = disks_.for_key(hash)->get(key, hash, until);

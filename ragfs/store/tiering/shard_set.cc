@@ -91,7 +91,7 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
                             old->describe().state == ProviderDisk::State::draining ? "draining" : "suspended"));
   }
   // Continue even if a call on the old disk hangs, because another disk may now be mounted in its place.
-  old->drain(0);
+  old->drain(0);  // ends the old shard's writer thread, which closes the fenced disk
   old->wait_released(Deadline::earlier(deadline, Deadline::in_ms(kReleaseWaitMs)));
   DiskShard::Config config = slot.config;
   config.disk.attach = true;  // discards the objects on the disk, which may be stale
