@@ -47,6 +47,7 @@ class BatchReader::Lookups {
 
   const MountPath& target(size_t slot) const { return targets_[slot]; }
   // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
+  // The keys are wrong if the root of this nested mount was renamed or removed during the lookup (nested_roots.h).
   const CacheHit* hit(size_t slot) const {
     if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot) || mount_.root_moved()) return nullptr;
     return &*results_[slot].hit;
@@ -130,7 +131,8 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
     }
   }
   lookups.run(reader_, ctx.deadline);
-  // Serves path `i` from `file`, or from its parent's listing if `file` is nullptr.
+  // Serves path `i` from `file`, or from its parent's listing if `file` is nullptr. Returns false if the listing is
+  // not cached or cannot answer.
   const auto serve = [&](size_t i, const CacheHit* file) {
     if (file != nullptr) {
       results[i] = ReadPath::stat_from_file(paths[i], *file);
@@ -145,6 +147,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (files[i] == kNoSlot) continue;
+    // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
     if (lookups.needs_revalidation(files[i]) || !serve(i, lookups.hit(files[i]))) for_backend.push_back(i);
   }
   load_all(executor_, for_backend, results, [&](size_t i) {

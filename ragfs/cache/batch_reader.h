@@ -1,7 +1,7 @@
 // BatchReader: reads, stats and listings of many paths in one cached mount.
 //
 // Each path follows the rules of ReadPath. Cached entries are fetched with one get_many, and the other paths are read
-// from the backend concurrently.
+// from the backend concurrently. A batch does not trigger read-ahead.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -60,6 +60,8 @@ HttpResponse list_disks(Services& services, Call& call) {
   return json_reply({{"disks", std::move(list)}});
 }
 
+// The disk keeps serving reads for `grace_ms`. Replies 200 if the disk is closed and can be unmounted. Replies 202 if
+// the drain continues in the background; the client then repeats the request to wait again.
 HttpResponse drain_disk(Services& services, Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return error_reply(body.error());

@@ -67,6 +67,7 @@ Result<void> open_file(FileSystem& fs, const Context& context, const Path& path,
     // The default mode is subject to the umask, and is accepted by backends without modes.
     if (created && mode != kDefaultFileMode) {
       if (const auto changed = fs.chmod(context, path, mode); !changed) {
+        // Removes the new file, unless another client has written to it in the meantime.
         (void)fs.compare_and_remove(context, path, "");
         return std::unexpected(changed.error());
       }
@@ -105,6 +106,7 @@ HttpResponse open_handle(Services& services, Call& call) {
     return error_reply(
         {ErrorCode::invalid_argument, "mode must let the owner write; change it with /chmod afterwards"});
   }
+  // The handle stores the path with symlinks resolved, so that all paths to the file take the same lock.
   const Path real = real_path(services, call.context, *path);
   const auto lock = services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
@@ -145,6 +147,8 @@ HttpResponse read_handle(Services& services, Call& call) {
   if (length > kMaxReadBytes) {
     const auto info = services.fs().stat(call.context, use->info.path);
     if (!info) return error_reply(info.error());
+    // A streamed response announces its length, so limit it to the rest of the file. If the rest is small, the length
+    // becomes kMaxReadBytes, and the plain read below returns as many bytes as the file has.
     length = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, length);
   }
   if (length > kMaxReadBytes) {
@@ -231,6 +235,7 @@ HttpResponse stream_handle(Services& services, Call& call) {
 }
 
 HttpResponse truncate_handle(Services& services, Call& call) {
+  // Backends allocate or write the zero padding, so the new size has the same limit as a request body.
   const auto max = static_cast<int64_t>(services.config.max_request_body_bytes);
   const auto size = integer_parameter(call, "size", 0, max);
   if (!size) return error_reply(size.error());

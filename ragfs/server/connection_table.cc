@@ -95,6 +95,7 @@ ConnectionTable::EntryPtr ConnectionTable::pick_body_to_evict(const Entry& reque
     if (entry.get() == &requester || bytes <= kFreeBodyBytes || since_ns == kBusy || entry->evicted) continue;
     if (over_share && owner != self) continue;
     // Candidates: slow transfers, those of an owner that holds more, and the requester's own much larger ones.
+    // The victim is the largest candidate of the owner that holds the most bytes.
     const std::pair rank(held[owner], bytes);
     const bool unfair = rank.first > own || (owner == self && bytes > 2 * expected_bytes);
     if ((unfair || since_ns < slow_ns) && rank > victim_rank) {
@@ -109,6 +110,7 @@ bool ConnectionTable::set_body_bytes(Entry& entry, uint64_t bytes, uint64_t expe
   const uint64_t before = entry.body_bytes.exchange(bytes);
   if (bytes == before) return true;
   const uint64_t total = body_bytes_.fetch_add(bytes - before) + (bytes - before);  // wraps correctly for a decrease
+  // max_token_bytes_ is the lower of the two limits. If all bodies together fit in it, neither limit is exceeded.
   if (bytes < before || bytes <= kFreeBodyBytes || total <= max_token_bytes_) return true;
   while (!entry.evicted) {
     EntryPtr victim;

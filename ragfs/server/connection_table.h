@@ -59,7 +59,7 @@ class ConnectionTable {
 
   const size_t max_connections_;
   const uint64_t max_bytes_;        // for all bodies together
-  const uint64_t max_token_bytes_;  // for the bodies of one token
+  const uint64_t max_token_bytes_;  // for the bodies of one token: 3/4 of max_bytes_, but at least one full request
   const int64_t slow_after_ns_;     // a transfer without progress for this long may be evicted
   std::atomic<uint64_t>& body_bytes_;
   mutable Mutex mutex_;

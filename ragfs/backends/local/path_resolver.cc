@@ -69,6 +69,7 @@ int resolve_without_openat2(PosixFiles& files, int dir_fd, std::string_view path
     rest.erase(0, is_last ? slash : slash + 1);
     if (name.empty()) name = ".";
     if (name == "..") {
+      // Instead of opening "..", start again at `dir_fd` with the resolved path, minus its last name, before `rest`.
       if (resolved.empty()) return -EXDEV;
       resolved.pop_back();
       rest.insert(0, resolved, 0, resolved.rfind('/') + 1);  // npos + 1 is 0

@@ -20,6 +20,7 @@ bool KeyTree::add(const std::vector<ListedObject>& objects) {
     const size_t slash = object.key.rfind('/');
     const size_t name_start = slash == std::string::npos ? 0 : slash + 1;
     ListingBuilder& entries = directory(std::string_view(object.key).substr(0, std::max(name_start, root_.size())));
+    // A key that ends in '/' is a directory marker. It creates its directory and adds no file.
     if (name_start < object.key.size()) entries.add_file(std::string_view(object.key).substr(name_start), object);
   }
   key_count_ += objects.size();

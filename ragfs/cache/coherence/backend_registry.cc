@@ -19,7 +19,8 @@ BackendRegistry::BackendRegistry(const KeySpace& keys, MutationTable& table, Neg
 
 // An entry is valid only if it carries the epoch XOR its identity's salt, so a new salt forces revalidation of all
 // earlier entries. After a warm start the epoch is unchanged, and only the identities that the previous run saved keep
-// their salt. After a cold start the epoch is new, so 0 is enough. `| 1` keeps a random salt from being 0.
+// their salt. After a cold start the epoch is new, so 0 is enough. A process-local identity gets a random salt even
+// then: get() may drop it and register it again within one epoch. `| 1` keeps a random salt from being 0.
 uint64_t BackendRegistry::choose_salt(uint64_t identity_hash, const IdentityUse& use) const {
   const bool revalidates = use.verify_earlier_runs && rule_enabled(Rule::kWarmVerify);
   if (resumed_salts_ && !revalidates) {
@@ -38,6 +39,8 @@ std::shared_ptr<BackendDomain> BackendRegistry::get(std::string_view identity, c
   std::erase_if(backends_,
                 [](const auto& each) { return each.second->use.process_local && each.second.use_count() == 1; });
   const uint64_t salt = choose_salt(identity_hash, use);
+  // Entries are written with `write_salt` and validated with `salt`. If other processes write the backend too, the two
+  // differ on purpose: every entry then appears to be of another epoch, and is revalidated before each use.
   const uint64_t write_salt = use.shared && rule_enabled(Rule::kSharedVerifies) ? random_u64() | 1 : salt;
   const PathSeeds seeds{.root_id = hash64(identity, seed_), .text = keys_.text_seed(identity_hash)};
   auto backend = std::make_shared<BackendDomain>(identity_hash, seeds, salt, write_salt, use);
@@ -62,6 +65,8 @@ void BackendRegistry::save(DomainState& state) const {
   state.seed = seed_;
   ForkSafeLock lock(mutex_);
   for (const auto& [identity_hash, backend] : backends_) {
+    // The next run serves the entries of a saved identity without revalidation. So an identity is omitted if this run
+    // did not cache it, or if an overlapping identity or another process may have changed its files.
     if (backend->cached.load() && backend->saw_all_mutations.load() && !backend->use.shared) {
       state.identities.push_back({identity_hash, backend->salt});
     }

@@ -3,6 +3,9 @@
 // An identity stays registered for the whole run, because its entries may still be in the provider. The exception is a
 // process-local identity, whose data is in this process's memory (such as memfs). If only the registry still references
 // it, get() drops it when it registers the next identity.
+//
+// The registry also chooses each identity's salt, a number that is XORed into the epoch of the identity's entries.
+// A new salt acts as a new epoch for that identity alone.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

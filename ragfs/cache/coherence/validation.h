@@ -13,9 +13,9 @@ namespace ragfs {
 
 enum class Validity : uint8_t {
   valid,
-  absent,  // the lookup found no intact entry
-  other_epoch,
-  other_epoch_and_expired,
+  absent,                   // the lookup found no intact entry
+  other_epoch,              // a file's entry may still be served after revalidation
+  other_epoch_and_expired,  // not eligible for revalidation
   expired,
   // The remaining ones come from mutation records.
   mutation_running,
@@ -29,7 +29,9 @@ constexpr bool is_rejected_by_records(Validity validity) { return validity >= Va
 // `records.above` combines those of the enclosing subtrees. The caller must obtain the arguments in this order:
 // - `records` before the get. A record is dropped only after the provider confirmed the delete, so a later get cannot
 //   return an entry that a dropped record covered.
-// - `epoch` (XOR the backend's salt) after the get. A failover during the get may have brought deleted entries back.
+// - `epoch` after the get. A failover during the get may have brought deleted entries back.
+// `epoch` is the current epoch XOR BackendDomain::salt, a number that lets one backend identity change its epoch alone.
+// An entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
 template <typename Header>
 Validity validate_entry(const Header& entry, const Observation& records, uint64_t epoch, const DomainClock& clock) {
   const bool expired = entry.expires_at_ns != 0 && (clock.now_ns() >= entry.expires_at_ns ||

@@ -33,6 +33,7 @@ class Incarnation {
   // Sets the listener for ID changes. See CallbackSlot::set().
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
   // Reports that a primary is reachable again, with the same identity, after all connections to it were lost.
+  // The ID does not change, but the listener must allow for writes by other processes during the outage.
   void reconnected() { reconnect_listener_.invoke(); }
   // Sets the listener that reconnected() calls. Implements CacheProvider::watch_reconnect().
   void watch_reconnect(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }

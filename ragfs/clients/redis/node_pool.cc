@@ -56,6 +56,7 @@ Result<void> NodePool::run_on(Connection& connection, Request& request) {
   connection.used_ns.store(now_ns, std::memory_order_relaxed);
   int64_t verified_ns = connection.verified_ns.load(std::memory_order_relaxed);
   const bool due = connection.identity.known && now_ns - verified_ns > context_.config.verify_interval_ms * kNsPerMs;
+  // Of the concurrent callers that find the check due, only the one that updates the timestamp runs it.
   const bool must_verify = due && connection.verified_ns.compare_exchange_strong(verified_ns, now_ns);
   const bool was_usable = connection.pipeline.usable();
   Result<void> done = must_verify ? run_with_identity_check(connection, request) : connection.pipeline.run(request);
@@ -74,6 +75,7 @@ Result<void> NodePool::run_with_identity_check(Connection& connection, Request& 
   const ServerIdentity current = parse_identity(combined.replies);
   context_.stats.record_server_counts(current.run_id, current.evicted_keys, current.expired_keys);
   if (current.text() != connection.identity.text()) {
+    // The replies are discarded. open_one() reports the new identity to the Incarnation on the next connection.
     drop_connections("the server's identity changed");
     return fail(ErrorCode::unavailable,
                 fmt::format("redis {}: the server's role or identity changed", connection.pipeline.server()));
@@ -173,6 +175,8 @@ void NodePool::open_one() {
   } else {
     context_.stats.add(Event::connect_failures);
   }
+  // All connections had been lost, but the server is the same, so the incarnation does not change. Another process may
+  // have written to the server during the outage. The notification makes the cache check its epoch pointer at once.
   if (reconnected && role_ == ServerRole::primary) incarnation_.reconnected();
   MutexLock lock(mutex_);
   opening_ = false;
@@ -190,6 +194,7 @@ Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
   if (!candidates) return std::unexpected(candidates.error());
   Error last_error{ErrorCode::unavailable, fmt::format("redis {}: no server address is known", name_)};
   for (size_t i = 0; i < candidates->size(); ++i) {
+    // The remaining candidates share the remaining time equally, so that an unreachable one cannot use all of it.
     const int64_t share_ns = deadline.remaining_ns() / static_cast<int64_t>(candidates->size() - i);
     auto opened = open_connection(context_, (*candidates)[i], Deadline::in_ns(share_ns));
     if (!opened) {

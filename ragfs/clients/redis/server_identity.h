@@ -37,7 +37,7 @@ inline constexpr size_t kIdentityReplies = 4;
 ServerIdentity parse_identity(std::span<const RespValue> replies);
 
 // Returns the value of the line "name:value" in INFO output, or "" if there is none. Other separators select a
-// field within such a value.
+// field within such a value: info_field("ip=10.0.0.1,port=6380", "port", ',', '=') returns "6380".
 std::string_view info_field(std::string_view info, std::string_view name, char field_separator = '\n',
                             char value_separator = ':');
 

@@ -23,7 +23,8 @@ class GetBatcher {
 
   explicit GetBatcher(HostSession& session) : session_(session) {}
 
-  // Sets the result fields of `item` and returns the request that carried it.
+  // Sets the result fields of `item` and returns the request that carried it, which holds the reply's incarnation and
+  // message.
   // Errors: would_block (the item was not sent; the caller must send it itself); those of HostSession.
   Result<std::shared_ptr<HostSession::Request>> get(ChannelItem& item, Deadline deadline);
 
@@ -31,12 +32,15 @@ class GetBatcher {
   struct Batch {
     std::shared_ptr<HostSession::Request> request;
     std::vector<std::string> keys;  // copies, because a caller may time out before the batch is sent
+    // For each key, the size in bytes of the buffer for its value (ChannelItem::capacity).
     std::vector<uint64_t> capacities;
     Deadline latest_deadline = Deadline::in_ms(0);  // among all callers
     std::atomic<bool> in_flight{false};
     size_t waiters = 0;  // guarded by GetBatcher::mutex_ until the batch is sent
   };
+  // Adds `item` to the waiting batch and sets `*index` to its position there. Returns nullptr if that batch is full.
   std::shared_ptr<Batch> join(const ChannelItem& item, Deadline deadline, size_t* index);
+  // Does nothing if no batch is waiting or two are in flight.
   void send_waiting_batch();
   // Called by each caller that stops waiting for `batch`. The first one frees its slot for the next batch.
   void finish(Batch& batch);

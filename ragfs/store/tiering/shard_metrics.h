@@ -1,4 +1,4 @@
-// The metrics of the disk tier, computed from its shards.
+// The metrics of the disk tier, computed from its shards. A shard (DiskShard) manages one disk.
 //
 // Thread-safety: the functions may be called from any thread.
 #pragma once
