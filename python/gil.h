@@ -1,9 +1,9 @@
 // without_gil(): runs a function that may block with the GIL released.
 //
 // While the function waits on the main thread, Python's signal handlers run, as they do during a system call (PEP 475).
-// If a handler raises an exception, such as KeyboardInterrupt, the function is interrupted (ragfs/base/interrupt.h).
-// Its result is discarded, and the exception is thrown. Otherwise the function continues.
-// Cache hits in memory do not use it, because they finish before another thread could take the GIL.
+// If no handler raises an exception, the function continues. If one does, such as KeyboardInterrupt, the function is
+// interrupted (ragfs/base/interrupt.h), and without_gil() discards its result and throws that exception.
+// Cache hits in memory do not release the GIL, because they finish before another thread could take it.
 // Thread-safety: must be called with the GIL, and returns with it.
 #pragma once
 

@@ -15,7 +15,8 @@ namespace ragfs::openviking {
 // Must exist during every call of libgit2. It delays fork(), because libgit2 takes global locks.
 class Libgit2Scope {
  public:
-  // The library is never shut down, because each initialization loads the system's CA certificates.
+  // Initializes the library once and never shuts it down. Initialization is expensive, because it loads the system's CA
+  // certificates.
   Libgit2Scope() { [[maybe_unused]] static const int initialized = git_libgit2_init(); }
 
  private:

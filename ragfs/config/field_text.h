@@ -16,6 +16,7 @@ namespace ragfs {
 std::string field_value_text(const Field& field, const void* owner);
 
 // Calls `visit` for every field that is not a section, in the order of the table (fields.h), with its full path.
+// `owner` is the struct that `section` describes, and `path` is the key path of `section` ("" for the top level).
 using FieldVisitor = std::function<void(const std::string& path, const Field& field, const void* owner)>;
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit);
 

@@ -37,7 +37,8 @@ class Loop {
   void post(Function function) {
     boost::asio::post(io_, std::move(function));
   }
-  // A connection that is added after close_all() is closed immediately.
+  // The loop does not own `connection`, which must call remove() before it is destroyed. A connection that is added
+  // after close_all() is closed immediately.
   void add(Connection* connection);
   void remove(Connection* connection);
   // From now on, closes connections that have been idle for kGraceMs.
@@ -45,6 +46,7 @@ class Loop {
   void close_all();
 
  private:
+  // Closes the connections that have timed out, and schedules its own next call.
   void sweep();
 
   boost::asio::io_context io_;

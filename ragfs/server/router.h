@@ -20,11 +20,12 @@ namespace ragfs::server {
 
 struct Services;
 
-// The credentials that a route requires.
+// The credentials that a route requires. `read`, `write`, `admin` and `metrics` each require a token that has the
+// permission of the same name (Scopes in caller.h).
 enum class Access : uint8_t {
   open,   // none
   token,  // any valid token
-  read,   // this and the following values: a token with the scope of the same name
+  read,
   write,
   admin,
   metrics,
@@ -36,7 +37,7 @@ enum class RunOn : uint8_t { worker, loop };
 // The request that a handler serves, with its caller and context.
 struct Call {
   HttpRequest& request;
-  const Target& target;
+  const Target& target;  // the decoded URL path and query parameters
   const Caller& caller;
   Context context;
   std::vector<std::string> captures;  // values of the {...} placeholders in the route's path, in order

@@ -18,6 +18,8 @@ using Xattrs = std::map<std::string, std::string>;
 // These describe the old contents. The kernel removes or recomputes them on an in-place write too.
 constexpr std::array<std::string_view, 3> kContentXattrs = {"security.capability", "security.evm", "security.ima"};
 
+// The inode flags that can be set on a file (chattr) and that its replacement must have too. They are not copied. If
+// they differ, copy_metadata() fails, and a write rewrites the file in place instead (local_replace.cc).
 constexpr uint32_t kUserInodeFlags = FS_XFLAG_IMMUTABLE | FS_XFLAG_APPEND | FS_XFLAG_SYNC | FS_XFLAG_NOATIME |
                                      FS_XFLAG_NODUMP | FS_XFLAG_NODEFRAG | FS_XFLAG_DAX;
 
@@ -92,7 +94,8 @@ int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
   if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
   struct stat temp = {};
   int result = stat_fd(files, temp_fd, temp);
-  // The mode comes last: its group bits would apply to the wrong group, or activate an inherited ACL.
+  // The mode is set last. Before fchown(), its group bits would give access to the wrong group. Before copy_xattrs(),
+  // they would become the mask of an ACL inherited from the directory, and so enable that ACL's entries.
   if (result == 0 && (temp.st_uid != target.status.st_uid || temp.st_gid != target.status.st_gid)) {
     result = retry_interrupted([&] { return files.fchown(temp_fd, target.status.st_uid, target.status.st_gid); });
   }

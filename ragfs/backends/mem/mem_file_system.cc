@@ -14,7 +14,7 @@ constexpr uint32_t kModeBits = 07777;
 // Checks that `source` may replace `target`, which is nullptr if `to` does not exist.
 Result<void> check_rename_target(PathView from, PathView to, const MemNode& source, const MemNode* target) {
   if (target == nullptr) return {};
-  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);  // `to` contains the source
   if (source.is_dir && !target->is_dir) return fail_at(ErrorCode::not_a_directory, to);
   if (!source.is_dir && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   if (!target->children.empty()) return fail_at(ErrorCode::directory_not_empty, to);
@@ -414,7 +414,9 @@ Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, P
   const MemNode* existing = mem_find(*root_, to);
   if (existing != nullptr && existing->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
-  uint64_t new_bytes = content.size();  // plus the nodes to create: the file and its missing parents
+  // Count the nodes to create too (the file and its missing parents), so that a copy that exceeds capacity_bytes
+  // creates none of them.
+  uint64_t new_bytes = content.size();
   for (PathView path = to; !path.is_root() && mem_find(*root_, path) == nullptr; path = path.parent()) {
     new_bytes += mem_node_cost(path.name());
   }

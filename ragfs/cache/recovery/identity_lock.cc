@@ -171,7 +171,7 @@ Result<GrantedLock> IdentityLocks::try_acquire(const LockedTree& tree, LockKind 
   }
   if (result) {
     RAGFS_PAUSE_POINT("identity_lock.written");
-    result = check();
+    result = check();  // the decisive check: of two concurrent callers, at least one now sees the other's bytes
   }
   if (!result || (kind == LockKind::exclusive && !lock.problem.empty())) {
     for (const Byte& byte : added) {
@@ -204,7 +204,8 @@ void IdentityLocks::unlock(const Byte& byte) {
 void IdentityLocks::release_all() {
   const DeferFork defer_fork;
   if (inherited_.exchange(false)) bytes_.clear();
-  // Closing is not enough: a child keeps a copy of each descriptor until it calls exec().
+  // Closing is not enough. An OFD lock lasts until the last copy of its descriptor is closed, and a spawned child keeps
+  // a copy until it calls exec().
   for (const Byte& byte : bytes_) unlock(byte);
   for (std::atomic<int>& slot : fds_) {
     if (const int fd = slot.exchange(0) - 1; fd >= 0) (void)files_.close(fd);
@@ -214,6 +215,7 @@ void IdentityLocks::release_all() {
   granted_.clear();
 }
 
+// Leaks the descriptors, which keeps their locks. Setting inherited_ keeps release_all() from unlocking the bytes.
 void IdentityLocks::detach() {
   inherited_.store(true);
   for (std::atomic<int>& slot : fds_) slot.store(0);

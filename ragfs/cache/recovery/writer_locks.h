@@ -26,7 +26,8 @@ class WriterLocks {
   Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);
   // Takes a shared lock unless this process already holds a lock on `tree`. Errors: as above.
   Result<void> lock_for_writing(const LockedTree& tree);
-  // Like lock_for_writing(), for a child of fork(). The lock is held until the child exits.
+  // Like lock_for_writing(), for a child of fork(). It does not use this object's table of locks, which another thread
+  // may have been changing during the fork. The lock is held until the child exits.
   Result<void> lock_in_child(const LockedTree& tree) const;
 
   void release_all() { locks_.release_all(); }

@@ -23,7 +23,8 @@ class Incarnation {
  public:
   // Records the identity reported on a new connection. `name` is the NodePool's name for the server, such as the
   // primary or one cluster node. Changes the ID, calls the listener and returns true, unless `identity` equals the
-  // previous one for `name`. If the server hides its identity (`known` is false), every call counts as a change.
+  // previous one for `name`. The first call for a name counts as a change. So does every call for a server that hides
+  // its identity (`identity.known` is false).
   bool observe(const std::string& name, const ServerIdentity& identity);
   // Changes the ID although no identity has changed, as when a slot gets a new owner. Calls the listener.
   void force_change();
@@ -33,7 +34,8 @@ class Incarnation {
   // Sets the listener for ID changes. See CallbackSlot::set().
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
   // Reports that a primary is reachable again, with the same identity, after all connections to it were lost.
-  // The ID does not change, but the listener must allow for writes by other processes during the outage.
+  // The ID does not change. Calls the listener of watch_reconnect(), which must assume that other processes wrote
+  // during the outage.
   void reconnected() { reconnect_listener_.invoke(); }
   // Sets the listener that reconnected() calls. Implements CacheProvider::watch_reconnect().
   void watch_reconnect(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }

@@ -18,8 +18,8 @@ struct ExpiringCredentials {
 
 // `origin.kind` must be web_identity, container, instance_metadata or process. The first three need `origin.url`, so
 // the caller must fill in the default STS endpoint. `limits` supplies the trusted CAs.
-// Returns by the deadline, and within a minute. Errors: config (the source is misconfigured or refuses); io and
-// timeout (it is unavailable).
+// Gives up at the deadline or after one minute, whichever comes first.
+// Errors: config (the source is misconfigured or refuses the request); io and timeout (it is unavailable).
 Result<ExpiringCredentials> fetch_credentials(const CredentialOrigin& origin, HttpLimits limits, Deadline deadline);
 
 }  // namespace ragfs::s3

@@ -274,9 +274,11 @@ Result<void> HostChannel::check_abilities(const HostSession& session) {
   const Abilities now = session.abilities();
   const MutexLock lock(mutex_);
   // The cache reads abilities() once, after wait_for_start(), and relies on the result. If the first start failed, that
-  // result was `config_.assumed`. The first start itself is not checked.
+  // result was `config_.assumed`. The first start itself is not checked, because it normally supplies the result.
   if (starts_done_ == 0) return {};
   const Abilities promised = abilities_.value_or(config_.assumed);
+  // max_value_bytes is compared only with a limit that an earlier host reported. In `config_.assumed` it is UINT64_MAX,
+  // so every engine that has a limit would be rejected.
   const bool downgraded = (promised.native_ttl && !now.native_ttl) || promised.atomic_put > now.atomic_put ||
                           (!promised.may_resurrect && now.may_resurrect) ||
                           (promised.whole_values && !now.whole_values) ||
@@ -286,6 +288,10 @@ Result<void> HostChannel::check_abilities(const HostSession& session) {
               "the engine has lost a capability since the first connection; restart RAGFS to use it");
 }
 
+// Returns when the channel closes, or after ending a host that has exited, hangs or must restart.
+// A ping is sent every kPingMs, with at most one pending. Even without other requests, an unanswered ping reveals a
+// hung host, and a reply reveals a new incarnation of the engine. The loop never waits for the host, so it keeps
+// checking for hangs, close() and restart().
 void HostChannel::monitor(HostSession& session) {
   int64_t ping_at_ns = 0;
   std::shared_ptr<HostSession::Request> ping;
@@ -293,7 +299,7 @@ void HostChannel::monitor(HostSession& session) {
   bool restarting = false;
   while (!closing && !restarting && !session.ended()) {
     const int64_t now_ns = Clock::system().monotonic_ns();
-    if (session.oldest_pending_ns() / kNsPerMs > config_.hang_ms) {
+    if (session.oldest_pending_ns() / kNsPerMs > config_.hang_ms) {  // the age of the oldest pending request
       stats_.add(Event::host_kills);
       log(fmt::format("{}: the engine host has not replied for {} ms; killing it", config_.name, config_.hang_ms));
       break;
@@ -303,11 +309,13 @@ void HostChannel::monitor(HostSession& session) {
       ping.reset();
     }
     if (ping == nullptr && now_ns >= ping_at_ns) {
+      // The expired deadlines only keep send() from blocking. The host ignores the timeout of a ping.
       if (auto request = session.send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(0))) ping = *std::move(request);
       ping_at_ns = now_ns + kPingMs * kNsPerMs;
     }
     const MutexLock lock(mutex_);
     if (!closing_ && !restart_requested_ && !session.ended()) {
+      // A reply does not notify changed_, so a pending ping is polled every 20 ms.
       changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPingMs));
     }
     closing = closing_;
@@ -319,7 +327,8 @@ void HostChannel::monitor(HostSession& session) {
     session_.reset();
     last_failure_ = Error{ErrorCode::unavailable, "the engine host exited"};
   }
-  // Kill the host if necessary, so that it cannot send a pending put to the engine later.
+  // Kill the host if necessary, so that it cannot send a pending put to the engine later. Only then does host_exited()
+  // change the incarnation, which makes the cache discard its entries: the outcome of the pending requests is unknown.
   (void)session.end(Deadline::in_ms(restarting ? kExitMs : 0));
   stats_.add(Event::host_exits);
   log(fmt::format("{}: the engine host exited; restarting it", config_.name));

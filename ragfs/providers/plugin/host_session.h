@@ -60,8 +60,10 @@ class HostSession {
     OneShotEvent completed;
   };
   static constexpr size_t kMaxPending = 4096;
-  // Sends at most kMaxItems items. Errors: unavailable; timeout; would_block if there is no arena space by
-  // `space_deadline`, or if kMaxPending requests are pending.
+  // Sends at most kMaxItems items, without waiting for the reply. `space_deadline` limits the wait for arena space.
+  // `deadline` limits the wait for room in the socket, and the host uses the remaining time as the engine's timeout.
+  // With expired deadlines, the request is still sent if that needs no waiting.
+  // Errors: unavailable; timeout; would_block if there is no arena space in time, or kMaxPending requests are pending.
   Result<std::shared_ptr<Request>> send(Op op, std::span<const ChannelItem> items, Deadline space_deadline,
                                         Deadline deadline);
   // Two-step form of send(). GetBatcher creates a batch's request first, so that all callers in the batch can wait for

@@ -29,6 +29,7 @@ void BucketFiles::remove(uint32_t id) {
   if (result < 0) keep_as_stray(id, result);
 }
 
+// Deletes the data file, and the temporary file that an unfinished write of the meta file may have left.
 int BucketFiles::unlink_all_but_meta(uint32_t id) {
   int result = 0;
   for (const std::string& name : {bucket_temporary_name(id), bucket_data_name(id)}) {
@@ -53,8 +54,10 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     uint64_t bytes = 0;
     io_.size_of(name, bytes);
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
+      // If the meta file keeps its name, the caller handles the bucket. If only the data file does, the caller may see
+      // success, so the bucket becomes a stray here. Otherwise a purge would miss the data file.
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
-      if (result != -ENOENT && meta_gone) keep_as_stray(id, result);  // otherwise a purge would miss the data file
+      if (result != -ENOENT && meta_gone) keep_as_stray(id, result);
       continue;
     }
     add_quarantined(name + ".bad", bytes);
