@@ -11,7 +11,8 @@
 
 namespace ragfs::openviking {
 
-// `cache` has the provider `redis` or `dynamic`, and the service name as its namespace. Errors: those of the provider.
+// `cache.provider` must be `redis` or `dynamic`. `cache.name_space` must be OpenViking's `service_name` setting, which
+// is the prefix of upstream's keys. Errors: those of the provider.
 Result<void> invalidate_upstream_entries(const CacheConfig& cache);
 
 }  // namespace ragfs::openviking

@@ -22,6 +22,7 @@ Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView fro
       existing.error().code != ErrorCode::permission_denied) {
     return std::unexpected(existing.error());
   }
+  // A directory cannot be placed inside itself, and the root has no name to append.
   if (!existing || !existing->is_dir() || from == to || from.is_root()) return Path(to);
   return Path::join(to, from.name());
 }

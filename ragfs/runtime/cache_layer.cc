@@ -48,8 +48,9 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
-// Adds the identities of the storage that contains the mount's (parent directories, shorter S3 prefixes), and the local
-// directories on which writer locks are taken.
+// Sets the two fields of `use` that the writer lock needs (identity_lock.h). `enclosing` receives the identities of the
+// parent directories or shorter S3 prefixes. Another process may mount one of those and reach the same files, so its
+// lock must conflict with this mount's. `directories` receives the local directories on which the lock is set.
 void add_location(const OpenedMount& mount, BackendUse& use) {
   const MountConfig& config = *mount.config;
   std::error_code error;
@@ -68,7 +69,8 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
       use.directories[use.enclosing.back()] = directory;
     }
   }
-  // Never the database file itself: closing any descriptor of it would drop SQLite's POSIX locks.
+  // Set the writer lock on the database's directory, not on the file. Closing any descriptor of the file would release
+  // the POSIX locks that SQLite holds on it.
   if (config.type == "sqlfs" && use.identity.starts_with("sqlite:") && !use.process_local) {
     use.directories[hash64(use.identity)] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
   }
@@ -154,8 +156,12 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
   return layer;
 }
 
-// Even a mount that wants the cache does not get it if another process holds the writer lock, if it needs revalidation
-// and an earlier mount of its identity did not, or if its storage overlaps that of another identity in this process.
+// The result of taking the writer lock decides how a mount that wants the cache uses it:
+// - Exclusive lock: hits are served without a backend call.
+// - Shared lock (`access->shared`): other processes may write the backend, so every hit is revalidated. The cause is
+//   `cache.shared`, another process with a shared lock, or a lock that other writers might not see (`lock_problem`).
+//   A mount with `revalidate_ms` revalidates by age instead, and does not count as shared.
+// - No lock (`lock_conflict`): another process holds it exclusively. The mount is read-only and not cached.
 Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                                      std::vector<std::string>& warnings) {
   BackendUse use = describe_backend(mount);
@@ -182,9 +188,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   }
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // `shared` means that other processes write the backend, so hits must be revalidated. The first mount of an identity
-  // decides this for all: get() registers `config.use` only for a new identity. If this mount needs revalidation and
-  // the first one did not, this mount is not cached.
+  // The first mount of an identity sets `shared` for all its mounts: get() stores `config.use` only for a new identity.
+  // If this mount is shared and the first was not, its hits would not be revalidated, so it is not cached.
   const bool already_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
   cached = access->enabled && (already_shared || !access->shared);
   if (wants_cache && !access->lock_conflict.empty()) {

@@ -169,10 +169,12 @@ Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOpt
 Result<void> Instance::mount(const MountConfig& config) {
   const auto path = Path::parse(config.path);
   if (!path) return std::unexpected(path.error());
+  // The reservation keeps a concurrent call from mounting overlapping storage while this backend is being opened.
   const std::string location = storage_location(config);
   if (auto reserved = mounts_.reserve(*path, location); !reserved) return reserved;
   RAGFS_PAUSE_POINT("mount.reserved");
   const Result<OpenedMount> opened = open_mount(config);
+  // Invalidate, because the cache may hold entries of an earlier mount of this storage, whose files may have changed.
   Result<void> mounted = opened ? attach_and_warn(*opened, {.error_prefix = path->text(), .invalidate = true})
                                 : mount_error(path->text(), opened.error());
   mounts_.unreserve(location);

@@ -28,7 +28,7 @@ namespace ragfs {
 // The properties of a backend that determine how it is locked against other processes.
 struct BackendUse {
   std::string identity;                         // empty if the backend has none
-  std::vector<uint64_t> enclosing;              // hashes of the identities that contain it
+  std::vector<uint64_t> enclosing;              // identity hashes of its parent directories or shorter S3 prefixes
   std::map<uint64_t, std::string> directories;  // local directories to lock, by identity hash
   bool process_local = false;                   // no other process can reach it
   bool cached = false;                          // its mount wants the cache
@@ -53,7 +53,7 @@ class ProcessCache {
   struct BackendAccess {
     bool enabled = false;       // the mount may use the cache
     bool shared = false;        // other processes may write it and `revalidate_ms` is unset: revalidate every hit
-    std::string lock_conflict;  // if another process holds the writer lock: an error that names it
+    std::string lock_conflict;  // if another process holds the lock exclusively: a message that names that process
     std::string lock_problem;   // why the lock may not exclude other writers; empty if it is reliable
   };
   // Takes the writer lock of `backend`, and keeps it until the cache closes.

@@ -17,7 +17,7 @@
 
 namespace ragfs::server {
 
-// No scope implies another.
+// The permissions of a token (unrelated to the subtrees that the cache calls scopes). None implies another.
 struct Scopes {
   bool read = false;
   bool write = false;

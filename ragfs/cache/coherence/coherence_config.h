@@ -24,14 +24,14 @@ struct CoherenceConfig {
   std::string name_space = "openviking";
   FailureMode failure_mode = FailureMode::bypass;
   int64_t default_ttl_ms = 0;                   // lifetime of entries; 0 = unlimited
-  bool verify_inherited = true;                 // revalidate entries of older epochs instead of discarding them
+  bool verify_inherited = true;                 // serve a file of an older epoch if the backend confirms its version
   VerifyDram verify_dram = VerifyDram::sample;  // verify checksums of in-memory hits; sample = 1 in 1,024
   int64_t mutation_lock_timeout_ms = 30'000;    // for calls without a deadline
   size_t max_fills = 4096;                      // concurrent fills; further misses are not stored
-  size_t max_direct_reads = 256;                // concurrent backend reads that cannot lead or share a flight
+  size_t max_direct_reads = 256;                // concurrent backend reads outside single-flight; further ones wait
   size_t batch_width = 8;                       // concurrent backend reads of one batch
   size_t max_negative_entries = 65'536;
-  size_t max_pending = 65'536;  // deletes that wait for a retry or for older fills
+  size_t max_pending = 65'536;  // deletes that wait for a retry or for older fills; further ones keep their record
   int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
   int64_t retry_max_ms = 5'000;
   int64_t sweep_interval_ms = 30'000;  // between sweeps for stale entries; 0 = only after `sweep_records`

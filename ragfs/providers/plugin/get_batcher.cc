@@ -41,7 +41,7 @@ void GetBatcher::send_waiting_batch() {
   for (size_t i = 0; i < batch->keys.size(); ++i) {
     items.push_back({.key = batch->keys[i], .capacity = batch->capacities[i]});
   }
-  // The expired deadline means that send() does not wait for space in the arena.
+  // The expired deadline means that send() does not wait for space in the memory shared with the host (arena.h).
   // A failure is stored in the request, where the waiting callers find it.
   (void)session_.send(batch->request, Op::get, items, Deadline::in_ms(0), batch->latest_deadline);
 }

@@ -25,7 +25,7 @@ struct DiskHit {
   uint64_t generation = 0;
   int64_t expires_at_ms = 0;  // Unix time; 0 = never
   uint8_t flags = 0;          // DiskRecord::flags
-  uint8_t hits = 0;           // including this one
+  uint8_t hits = 0;           // since the record was written, including this read; decides promotion to memory
 };
 
 class DiskReader {

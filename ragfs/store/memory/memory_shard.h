@@ -27,7 +27,9 @@ class alignas(64) MemoryShard {
   struct Linked {
     bool done = false;  // false if the index is out of memory
     Entry* replaced = nullptr;
-    int64_t index_bytes = 0;  // growth of the index and of S3Fifo's ghost table since a new key was last linked
+    // Growth of the index and of the table of recently evicted keys (the ghosts of s3_fifo.h) that no earlier call has
+    // reported. The caller counts it against the tier's capacity. Always 0 if an entry was replaced.
+    int64_t index_bytes = 0;
   };
 
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
@@ -52,15 +54,16 @@ class alignas(64) MemoryShard {
   Entry* unlink(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
   // Removes this exact entry. Returns false if it is no longer in the index.
   bool unlink_exact(Entry* entry) RAGFS_EXCLUDES(lock_);
-  // Replaces `from` with its copy `to`. On success, the index takes over the caller's reference on `to`, and the caller
-  // receives the index's reference on `from`. Returns false if `from` is no longer in the index.
+  // Replaces `from` with its copy `to`; the tier moves entries this way to empty a fragmented slab. On success, the
+  // index takes over the caller's reference on `to`, and the caller receives the index's reference on `from`. Returns
+  // false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
   // Removes victims until they total `want_bytes` or fill `out`, and returns their number. With `force`, a scan that
   // finds no victim takes the least used unpinned entry.
   size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
       RAGFS_EXCLUDES(lock_);
-  // Pins a batch of entries starting at `bucket`, and advances `bucket`. Returns false at the end of the table.
-  // `out` must be empty, because every entry in it receives a reference.
+  // Pins a batch of entries starting at the hash bucket `bucket`, and advances it. Returns false at the end of the
+  // table. `out` must be empty, because every entry in it receives a reference.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
