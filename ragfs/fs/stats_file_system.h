@@ -1,7 +1,8 @@
 // StatsFileSystem: counts and times the calls to the inner file system without changing them.
 //
 // One instance wraps the whole tree and one wraps each mount; each samples latencies independently. A batch call counts
-// as one operation per path and is not timed.
+// as one operation per path and is not timed. The try_*() methods are not timed either, and count only if they return a
+// result, because otherwise the caller repeats the operation with the regular method.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 

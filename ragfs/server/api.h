@@ -1,7 +1,7 @@
 // The routes of the HTTP API. Each function registers one group of routes.
 //
-// Handlers report every failure as an HttpResponse. They run on a worker and may block, unless the route says
-// otherwise.
+// Handlers report every failure as an HttpResponse. They run on a worker thread and may block. The exceptions are
+// routes with RunOn::loop and fast-path handlers (router.h), which run on the event loop.
 // Thread-safety: register the routes before the server starts; the handlers may be called from any thread.
 #pragma once
 
@@ -18,7 +18,8 @@ void add_mount_routes(Router& router);   // mounts, plugins
 void add_disk_routes(Router& router);    // the cache's local disks
 void add_status_routes(Router& router);  // health, ready, version, metrics, cache
 
-// Returns all metrics in the Prometheus text format, redacted for `caller`.
+// Returns all metrics in the Prometheus text format. Label values that may reveal host paths or server addresses are
+// replaced with numbers, unless `caller` may see them (Caller::sees_host_details()).
 std::string metrics_text(Services& services, const Caller& caller);
 
 }  // namespace ragfs::server

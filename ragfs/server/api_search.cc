@@ -56,6 +56,7 @@ Result<GrepRequest> parse_grep(const Call& call) {
         assign(body->text_or("exclude_path", ""), request.options.exclude_path)}) {
     if (!checked) return std::unexpected(checked.error());
   }
+  // "limit" and "node_limit" are two names for the maximum number of matches.
   if (body->json().contains("limit") && body->json().contains("node_limit")) {
     return fail(ErrorCode::invalid_argument, "limit and node_limit cannot be combined");
   }
@@ -83,7 +84,8 @@ HttpResponse grep(Services& services, Call& call) {
   // buffered and sent at the end. Slow clients that hold all slots thus cannot block other searches.
   if (GrepSource::SearchSlot slot =
           request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
-    // Validate the pattern now: the status cannot be changed after streaming has begun.
+    // Validate the pattern now: the status cannot be changed after streaming has begun. With a limit of 0 matches,
+    // grep() compiles the pattern and reads no file.
     GrepOptions dry_run = request->options;
     dry_run.node_limit = 0;
     const auto valid = services.fs().grep(call.context, request->path, dry_run, [](GrepMatch&&) { return false; });
@@ -107,6 +109,7 @@ HttpResponse grep(Services& services, Call& call) {
   if (!summary) return error_reply(summary.error());
   const Json document = with_skipped(
       {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}}, summary->skipped);
+  // A stream ends with a summary line. Otherwise the serialized matches are inserted into the empty "matches" array.
   std::string text = request->stream ? std::move(lines) + summary->line()
                                      : std::move(matches).insert_into(dump(document) + "\n", "matches");
   response.body = Bytes::from_string(std::move(text));

@@ -2,8 +2,8 @@
 //
 // When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
 // connection that is waiting for its peer instead, preferably one of the owner with the most connections or body bytes.
-// An owner is the number of a bearer token (from 1), 0 for a client without one, or kAnonymous until the connection has
-// sent an authorized request.
+// A connection's owner is kAnonymous until it sends an authorized request to a route that is not Access::open. From
+// then on it is the Caller::id: the number of the bearer token (from 1), or 0 if the server has no tokens.
 // A request that is being executed is never interrupted.
 // Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a lock.
 #pragma once
@@ -44,8 +44,9 @@ class ConnectionTable {
   bool try_add(const EntryPtr& entry);
   void remove(const EntryPtr& entry);
 
-  // Records that the connection holds `bytes` of a body that will have at least `expected_bytes`, and evicts slow or
-  // much larger transfers if memory is short. Returns false if the connection must discard its body.
+  // Records that the connection holds `bytes` of a body that will have at least `expected_bytes`. If memory is short,
+  // evicts other transfers: slow ones, those of an owner that holds more bytes, and the same owner's that are more than
+  // twice the size of this body. Returns false if the connection must discard its body.
   bool set_body_bytes(Entry& entry, uint64_t bytes, uint64_t expected_bytes = 0);
 
   size_t count() const;

@@ -1,6 +1,7 @@
 // Writes and removals of a file with If-Match and If-None-Match.
 //
 // A conditional request excludes all other mutations of its path through this server, from the check to the change.
+// It does so with the path locks of the HandleTable (handle_table.h): lock_trees() is exclusive, lock_file() is shared.
 // Whole-file writes and removals also use the backend's compare-and-swap, which detects other processes.
 // Thread-safety: may be called from any thread.
 #pragma once

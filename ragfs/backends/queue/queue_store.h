@@ -34,7 +34,8 @@ struct QueueConfig {
   // When the file is opened and no other process uses it, messages delivered at least this long ago become pending
   // again. 0 recovers all of them.
   int64_t recover_stale_secs = 0;
-  // A message that stays unacknowledged for this long is redelivered under a new ID. 0 disables the timeout.
+  // A message that stays unacknowledged for this long is redelivered under a new ID, so that a late acknowledgement
+  // from the previous consumer has no effect. 0 disables the timeout.
   int64_t visibility_timeout_secs = 0;
   int64_t busy_timeout_ms = 5'000;   // maximum wait for the database's write lock
   size_t max_messages = 10'000'000;  // in-memory store only; the total of all queues
@@ -63,10 +64,12 @@ class QueueStore {
   virtual Result<void> push(std::string_view queue, const QueueMessage& message) = 0;
   // Delivers the next message and marks it as processing. Returns nullopt if there is none.
   virtual Result<std::optional<QueueMessage>> take(std::string_view queue) = 0;
+  // Returns the first pending message without delivering it, or nullopt if there is none.
   virtual Result<std::optional<QueueMessage>> peek(std::string_view queue) = 0;
   // Returns the pending and processing messages, oldest first.
   virtual Result<std::vector<QueueMessage>> messages(std::string_view queue) = 0;
   virtual Result<QueueStatus> status(std::string_view queue) = 0;
+  // Deletes the pending and processing messages. The queue remains.
   virtual Result<void> clear(std::string_view queue) = 0;
   // Deletes a delivered message. An unknown ID is not an error.
   virtual Result<void> acknowledge(std::string_view queue, std::string_view id) = 0;

@@ -24,8 +24,8 @@ namespace ragfs {
 class FillRegistry {
  public:
   struct Fill {
-    uint64_t number = 0;
-    uint64_t start = 0;  // sequence number at registration; the stored entry carries it
+    uint64_t number = 0;  // position in the order of begin() calls; not a sequence number
+    uint64_t start = 0;   // sequence number at registration; the stored entry carries it
   };
 
   FillRegistry(const MutationTable& table, size_t max_fills) : table_(table), max_fills_(max_fills) {}

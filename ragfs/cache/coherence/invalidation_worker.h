@@ -2,13 +2,21 @@
 //
 // A record with sequence number r may be dropped only when no older entry is in the cache or can appear there. That
 // requires a confirmed delete (or overwrite) that was issued after every fill with a sequence number below r had ended.
-// A mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5). A mutation's
-// watermark identifies those older fills: it holds the numbers of the last fill and near copy begun at its commit.
+// Older near copies must have ended too, because they can store the old entry in the near cache.
+// A mutation that overlaps neither drops its own records. The others wait here (docs/design.md 3.5).
+//
+// FillRegistry numbers fills and near copies in the order in which they begin; these are not sequence numbers.
+// A mutation's watermark holds the last numbers issued at its commit, and so identifies the older fills and copies.
+//
+// With a provider that can undo deletes (`may_resurrect`), no delete allows a record to be dropped. Instead, the worker
+// takes a Checkpoint every second, and drops the records up to it once all older entries have expired. Without a TTL,
+// it drops none.
 //
 // The worker also sweeps providers that can enumerate their entries, and expires the marks of puts with an unknown
 // outcome. A mutation whose backend call timed out stays running while the backend may still apply it; the worker
 // commits it after that time.
-// Bounds: at most `max_pending` queued records. Further records stay in the table, which is safe.
+// Bounds: at most `max_pending` queued records. Beyond that, add() does nothing. The record then stays in the
+// MutationTable and keeps invalidating the entry, until it is replaced, folded, or dropped in bulk, as by sweep().
 // Thread-safety: all methods may be called from any thread. No lock is held across a provider call.
 #pragma once
 
@@ -35,7 +43,7 @@ namespace ragfs {
 enum class DeleteState : uint8_t {
   needed,       // not confirmed
   provisional,  // confirmed while an older fill was running, which may store the entry again
-  final,        // confirmed after all older fills; a running near copy may still store the old entry locally
+  final,        // confirmed after all older fills; the record is still needed until older near copies have ended
 };
 
 class InvalidationWorker {
@@ -50,14 +58,17 @@ class InvalidationWorker {
 
   void start();  // call it once, before all other methods
 
-  // Drops the record `sequence` of `object` once the fills up to `watermark` have ended and the delete is final.
+  // Queues the record of `object` that has the sequence number `sequence`. The worker drops it once the delete is final
+  // and the fills and near copies up to `watermark` have ended. It retries or repeats the delete as `state` requires.
   void add(const AffectedObject& object, uint64_t sequence, const FillWatermark& watermark, DeleteState state);
-  // Drops it now. The delete must be final.
+  // Drops the record now, unless deletes_may_be_undone(). The delete must be final, and the near cache's entry must
+  // have been erased after all older near copies had ended.
   void drop_record(const AffectedObject& object, uint64_t sequence);
   // True if the provider can bring deleted entries back. Records then stay until those entries have expired.
   bool deletes_may_be_undone() const;
   // Ends a mutation that the backend may still apply, at the monotonic time `due_ns`.
   void commit_later(std::span<const AffectedObject> objects, int64_t due_ns);
+  // Wakes the thread if records are waiting for fills.
   void on_fill_ended();
 
   // Waits until nothing is pending. Returns false at the deadline.
@@ -86,7 +97,7 @@ class InvalidationWorker {
   // For providers that can undo deletes: all entries older than `sequence` have expired one TTL after `ended_ns`.
   struct Checkpoint {
     uint64_t sequence;   // the current sequence number when the checkpoint was taken
-    uint64_t last_fill;  // the number of the last fill begun by then
+    uint64_t last_fill;  // FillRegistry's number of the last fill begun by then
     int64_t ended_ns;    // when all fills up to `last_fill` were seen to have ended; 0 = not yet
   };
 

@@ -1,6 +1,7 @@
 // StateDir: the local directory that holds a namespace's last-writer record and hot-key list.
 //
-// It is created with mode 0700. It must be outside all served directories, where clients could modify it.
+// The hot keys are the most frequently read ones, which the next run prefetches (hot_keys_file.h).
+// The directory is created with mode 0700. It must be outside all served directories, where clients could modify it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

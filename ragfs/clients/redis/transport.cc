@@ -32,7 +32,7 @@ Result<std::vector<SocketAddress>> addresses_of(const Endpoint& endpoint, Deadli
 int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socket_guard) {
   int fd = -1;
   {
-    const DeferFork defer_fork;
+    const DeferFork defer_fork;  // a child forked before close_on_fork() would keep the connection open
     fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) return -errno;
     socket_guard = close_on_fork(fd);
@@ -82,6 +82,7 @@ Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, 
                            : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses->size() - i));
     fd = connect_to((*addresses)[i], share, socket_guard);
   }
+  // If every address failed, `fd` is a negated errno, and the object serves only to format the error.
   std::unique_ptr<Transport> created(new Transport(fd, std::move(socket_guard), endpoint.text()));
   if (fd < 0) return created->io_error("connect", -fd);
   if (!endpoint.tls) return created;

@@ -63,6 +63,7 @@ class EngineIncarnation {
  public:
   explicit EngineIncarnation(std::string name) : name_(std::move(name)) {}
   // Records the incarnation hash of a reply. A hash that was seen before belongs to a late reply and is ignored.
+  // The hash 0 stands for "none" and is ignored too.
   void observe(uint64_t hash);
   // Starts a new incarnation, because the outcome of the host's pending requests is unknown.
   void host_exited();
