@@ -61,9 +61,10 @@ struct Context {
   // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.
   bool allow_destructive_reads = true;
 
-  // The subtree that the caller is confined to. It includes the mount path: unlike the paths of the call, it is not
-  // made relative to the mount before it reaches a backend. The caller must check that the paths of the call are within
-  // it; backends do not follow symlinks out of it.
+  // The subtree that the caller is confined to; "/" means no restriction. The caller must check that the paths of the
+  // call are within it. Backends only ensure that symlinks do not lead out of it.
+  // It is always a path in the tree of all mounts. For a mount at /local, a backend receives the path /local/a/f as
+  // /a/f, but receives the root /local/a unchanged.
   Path root;
   bool is_confined() const { return !root.view().is_root(); }
 

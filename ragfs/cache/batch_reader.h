@@ -23,12 +23,12 @@ class BatchReader {
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
 
-  // One element per path, empty if its listing is not cached. Does not call the backend.
+  // One element per path, nullopt if its listing is not cached. Does not call the backend.
   std::vector<std::optional<std::vector<FileInfo>>> cached_listings(const Context& ctx,
                                                                     std::span<const PathView> paths);
 
  private:
-  class Lookups;
+  class Lookups;  // collects the cache lookups of one batch and runs them together
 
   MountState& mount_;
   CacheReader& reader_;

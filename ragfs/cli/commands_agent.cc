@@ -51,8 +51,8 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     AgentListingOptions request;
     request.levels = options.levels;
     request.show_hidden = options.all;
-    request.node_limit = limit_plus_one(options.limit);
-    request.abstract_bytes = UINT64_MAX;
+    request.node_limit = limit_plus_one(options.limit);  // the extra entry reveals whether there are more
+    request.abstract_bytes = UINT64_MAX;                 // never truncate an abstract
     ExitCode code = ExitCode::ok;
     request.on_unreadable = report_skipped(session, command, code);
     auto entries = list_with_abstracts(instance.fs(), context, path, request);
@@ -67,6 +67,7 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     } else {
       print_agent_entries(console, *entries);
     }
+    // Report what the output lacks: the contents of directories at the depth cap, and unreadable abstracts.
     for (const AgentEntry& entry : *entries) {
       const uint64_t level = depth_of(entry.rel_path) + 1;
       if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {

@@ -37,7 +37,7 @@ void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& 
 }
 
 // Converts the histogram to cumulative buckets with bounds in seconds. Each bucket is a Prometheus series, so only
-// every second bound is exported.
+// every second bound is exported. The last bucket has no bound; it is included in +Inf.
 void add_latency(MetricsPage& page, const MetricsPage::Labels& labels, const LatencySnapshot& latency) {
   std::vector<MetricsPage::Bucket> buckets;
   uint64_t count = 0;
@@ -171,6 +171,7 @@ void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>
                     "Duration of calls by mount and operation.");
   for (const MountOperations& mount : mounts) {
     for (const OperationSnapshot& stats : mount.operations) {
+      // Fast operations are sampled. The histogram covers only the timed calls, so its count is not `stats.count`.
       if (stats.timed == 0) continue;
       add_latency(page, labels(mount, stats),
                   {.count = stats.timed, .sum_ns = stats.avg_ns * stats.timed, .buckets = stats.buckets});

@@ -5,6 +5,9 @@
 // the consumer's unacknowledged messages back to the front of the queue. A consumer also requeues its own messages if
 // the reply to take() was lost. Queue length is not limited.
 //
+// The leader is the consumer whose instance ID is in the leader key. It renews that key with each heartbeat. If the key
+// is absent, the next consumer to send a heartbeat becomes the leader.
+//
 // A child of fork() is a separate consumer. It gets a new instance ID and starts its heartbeat at its first take().
 // Thread-safety: all methods may be called from any thread. No mutex is held during a Redis call.
 #pragma once
@@ -63,8 +66,8 @@ class RedisQueueStore final : public QueueStore {
   void heartbeat();
   // Requeues abandoned messages. Only the leader examines the messages of other consumers.
   Result<void> recover(const std::string& queue, bool is_leader);
-  // `member` is an element "MESSAGE_ID|INSTANCE_ID" of the queue's set of unacknowledged messages. Returns true if this
-  // store has received the message, or if the reply to take() may still arrive.
+  // `member` is an element "MESSAGE_ID|INSTANCE_ID" of the queue's set of unacknowledged messages. Returns true if the
+  // message is in taken_, or if Redis assigned it within the last lost_reply_secs, so that the reply may still arrive.
   Result<bool> is_in_progress(std::string_view queue, std::string_view member);
   // Returns true if the heartbeat key of `instance` exists. `known` caches the results during one recover().
   Result<bool> is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known);

@@ -132,12 +132,13 @@ auto SqlFileSystem::with_retries(const Context& ctx, const Attempt& attempt) {
     auto result = attempt(conflict);
     if (result) return result;
     if (result.error().code == ErrorCode::would_block && config_.database == SqlConfig::Database::sqlite) {
-      if (sql::may_retry_busy(busy_end)) continue;
+      if (sql::may_retry_busy(busy_end)) continue;  // pauses first; does not count toward kMaxAttempts
     } else if (!conflict && result.error().code != ErrorCode::would_block) {
-      return result;
+      return result;  // an ordinary error, such as not_found
     } else if (conflict && ++conflicts < kMaxAttempts && !ctx.deadline.expired() && !is_interrupted()) {
       continue;
     }
+    // A conflict or would_block that may not be retried, or whose retries are exhausted.
     result = std::unexpected(conflict_to_timeout(std::move(result.error())));
     return result;
   }

@@ -41,8 +41,9 @@ class CacheTiers {
     return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
   }
 
-  // Does nothing without a near cache, or if other processes write the backend. The caller holds a fill registration or
-  // the mutation lock.
+  // Stores an entry in the near cache, if there is one. Does nothing if other processes write the backend: such entries
+  // are revalidated on every read, and CacheReader does not look for them in the near cache.
+  // The caller holds a fill registration or the mutation lock.
   void put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
@@ -51,6 +52,7 @@ class CacheTiers {
   // Both tiers reject all calls from detach() until attach(). EpochState detaches them while the cache is bypassed, and
   // attaches them when an epoch begins. detach() takes no lock, so a forked child may call it.
   void detach() noexcept;
+  // `incarnation`: the provider's ID for the new epoch. GuardedProvider reports a response from any other incarnation.
   void attach(const std::string& incarnation);
 
  private:

@@ -24,16 +24,18 @@ class DomainClock {
   int64_t wall_offset_ns() const { return wall_offset_ns_; }
   int64_t ttl_ms() const { return ttl_ms_; }
 
-  // kUnknownAge for a time in the future: the wall clock has stepped back since an earlier run stored the entry.
+  // Returns kUnknownAge for a time in the future: the wall clock has stepped back since an earlier run stored the
+  // entry. validate_entry() then treats an entry that has a TTL as expired.
   int64_t age_ns(int64_t filled_at_ns) const {
     const int64_t now = now_ns();
     const bool in_future = filled_at_ns > now + kClockStepSlackNs && rule_enabled(Rule::kFutureExpired);
     return in_future ? kUnknownAge : now - filled_at_ns;
   }
-  // 0 = never.
+  // Returns the time at which the entry expires, on the scale of now_ns(); 0 = never.
   int64_t expiry_ns(int64_t filled_at_ns) const { return ttl_ms_ == 0 ? 0 : filled_at_ns + ttl_ms_ * kNsPerMs; }
 
  private:
+  // A fill time up to this far in the future is accepted, and gives a negative age.
   static constexpr int64_t kClockStepSlackNs = 1'000'000'000;
 
   const Clock& clock_;

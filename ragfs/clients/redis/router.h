@@ -48,6 +48,8 @@ class SingleRouter final : public Router {
   void close() override;
 
  private:
+  // These two implement NodePool::Locate: they return the candidate addresses for a new connection, in order of
+  // preference.
   Result<std::vector<Endpoint>> locate_primary(Deadline deadline);
   Result<std::vector<Endpoint>> locate_replicas(Deadline deadline);
   // Tries the Sentinels in order and returns the first array reply.

@@ -1,22 +1,31 @@
 // FileLeaseStore: the `filesystem` lock provider. It tracks, renews and releases the lock files that this process
 // holds.
 //
-// Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
-// for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
-// other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
-// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time.
+// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. Names
+// and contents are upstream's (docs/formats.md), so the two modules exclude each other.
 //
-// A "parked" lock has been handed off and waits for a process to adopt it (take it over; see lease_store.h). Its token
-// has the plain owner ID. An adopter appends its own suffix to that ID with a compare-and-swap, so only one adopter
-// succeeds, and the next renewal by the previous holder fails. park() removes the suffix again.
+// To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
+// If two processes race, at least one finds the other's file in its second search and removes its own.
+// A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
+// grants. The grants of one owner share their lock files, which are therefore reference-counted.
 //
-// A lease names its lock file in LockRequest::lock_path. An "automatic lock", which protects a single mutation, leaves
-// that field empty, and targets_of() chooses the file.
+// Location of lock files:
+// - Only "shared" mounts, which other processes can reach, get lock files.
+// - A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent
+//   directory (lock_names.h).
+// - A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have
+//   mounted only that inner backend, and could not see a lock file outside it.
+// - A lease reports the names of its lock files to its holder, who needs them for a handoff. Its requests therefore
+//   carry the name in LockRequest::lock_path, and probe() updates it. An "automatic lock", which protects a single
+//   mutation, leaves that field empty, and targets_of() chooses the file.
 //
-// A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent directory
-// (lock_names.h). A tree lock also needs a lock file in the root of each shared mount below its path.
-// A "grant" is a request that acquire() or adopt() has satisfied. The grants of one owner share their lock files, which
-// are therefore reference-counted.
+// A handoff passes a lease to another process without releasing it:
+// 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
+// 2. Another process calls adopt(), which appends its adopter_suffix() to that ID with a compare-and-swap. Only one
+//    adopter can succeed. resume() does the same in the process that parked the token.
+// 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
+// An adopter can hand the lease off again, because step 1 removes its suffix.
+//
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -123,7 +132,8 @@ class FileLeaseStore final : public LeaseStore {
   void detach(const Reference& reference, bool parked);
   // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
-  // Returns the references of the oldest grant of each request.
+  // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
+  // files, so only the oldest grant is used.
   References references_of(const Requests& requests, const std::string& owner) const;
   // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
   Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,

@@ -18,9 +18,10 @@ struct LockRequest {
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
 
+// Describes the existing lock that prevents a request from being granted.
 struct LockConflict {
   std::string lock_path;
-  std::string owner;
+  std::string owner;  // "" if unknown
   bool tree = false;
 };
 

@@ -1,11 +1,12 @@
 // EngineProvider: a cache provider for engines that need their own SDK: Mooncake, openYuanrong, or any plugin that
 // implements include/ragfs/ragfs_engine_v1.h.
 //
-// - Every value has an integrity tag (value_tag.h). A value with an invalid tag is read once more, then reported as a
-//   miss.
+// - Every value has an integrity tag (value_tag.h), because in some engines a get during a put can return a mixture of
+//   the old and the new value. A value with an invalid tag is read once more, then reported as a miss.
 // - A get must supply a buffer. Its size comes from a hint for the key; if it is too small, the get is repeated.
 // - Duplicate keys in a batch are sent once. For puts, the last value wins.
-// - Engines can only create absent keys atomically, so put_atomic() erases its keys first. Readers may briefly miss.
+// - An engine's only transaction, put_if_absent_tx, fails if any of its keys exists. put_atomic() therefore erases its
+//   keys first, and readers may briefly miss.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 

@@ -13,6 +13,7 @@
 
 namespace ragfs::engine {
 
+// A "torn" value is a mixture of two writes. The two torn_* events count every invalid tag, whatever its cause.
 enum class Event : uint8_t {
   host_starts,         // attempts to start a host
   host_failures,       // failed attempts
@@ -37,6 +38,7 @@ class EngineStats {
  public:
   void add(Event event, uint64_t by = 1) { events_[static_cast<size_t>(event)].fetch_add(by, kRelaxed); }
   uint64_t read(Event event) const { return events_[static_cast<size_t>(event)].load(kRelaxed); }
+  // Counts the result for one key. A status outside kStatusNames counts as "internal".
   void add_status(int32_t status) {
     const auto at = static_cast<size_t>(status);
     statuses_[at < statuses_.size() ? at : statuses_.size() - 1].fetch_add(1, kRelaxed);

@@ -1,4 +1,5 @@
-// DiskFence: decides from I/O errors whether a disk has failed. A fence is final for this object.
+// DiskFence: decides from I/O errors whether a disk has failed, and then "fences" it: fenced() becomes true, and the
+// disk tier stops using the disk. A fence is final for this object.
 //
 // Every failed system call is passed to report(), which makes no system call and does not wait for a check. Depending
 // on errno_class(), an error is ignored, fences immediately, or triggers a check.

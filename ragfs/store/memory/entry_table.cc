@@ -31,6 +31,7 @@ bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
 Result<EntryTable> EntryTable::create(size_t max_entries) {
   EntryTable table;
   table.bucket_limit_ = std::max<size_t>(max_entries / kEntriesPerBucket, 64);
+  // One overflow bucket per four buckets, plus a minimum for small tables.
   table.overflow_limit_ = static_cast<uint32_t>(std::min<size_t>(table.bucket_limit_ / 4 + 64, UINT32_MAX / 2));
   for (auto [range, buckets] : {std::pair{&table.range_, table.bucket_limit_},
                                 std::pair{&table.overflow_range_, size_t{table.overflow_limit_}}}) {
@@ -164,6 +165,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
   for (const auto& slot : next.slots) {
     if (const uint64_t word = slot.load(std::memory_order_relaxed); word != 0 && !is_link(word)) return;
   }
+  // Unlink the empty bucket. Its last slot, which is 0 or a link to the rest of the chain, replaces the link to it.
   auto& rest = next.slots[kSlots - 1];
   last.store(rest.exchange(0, std::memory_order_acq_rel), std::memory_order_release);
   free_overflow_.push_back(static_cast<uint32_t>(link >> 1));
@@ -172,6 +174,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
 void EntryTable::grow() {
   const size_t n = bucket_count();
   if (n >= bucket_limit_ || !commit_to(range_, committed_, (n + 1) * sizeof(Bucket))) return;
+  // The new bucket n takes its entries from bucket n - half. The two indexes differ only in the bit `half`.
   const size_t half = std::bit_floor(n);
   split(n - half, n, half);
 }
