@@ -76,7 +76,8 @@ class ValueParser {
   explicit ValueParser(ParseReport& report) : report_(report) {}
 
   void parse(const Field& field, const Node& node, const std::string& path, void* target) {
-    // Messages name the key that the user wrote, which differs from `path` for a value translated from ov.conf.
+    // Messages name the key that the user wrote. It differs from `path` if the value was translated from OpenViking's
+    // configuration file, ov.conf.
     path_ = node.origin.empty() ? path : node.origin;
     if (node.kind == Node::Kind::null) {
       return error(node, fmt::format("has no value; {} is expected", allowed_text(field)));
@@ -141,7 +142,7 @@ class ValueParser {
   }
 
   void read_list(const Field& field, const Node& node, std::vector<std::string>& target) {
-    // The message omits the value, which may contain a password.
+    // The message omits a scalar's text, which may contain a password.
     if (node.kind != Node::Kind::sequence) {
       return error(node,
                    fmt::format("{} is not allowed; {} is expected",

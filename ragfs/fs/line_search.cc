@@ -100,6 +100,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
     // If InterruptibleRegex does not support the pattern, exhaust the budget, so that the search ends with an error.
     return interruptible_ != nullptr ? interruptible_->matches(line, budget) : budget.spend(UINT64_MAX);
   }
+  // The budget grows with the input, so that the total CPU time is linear in it. earn() also checks the deadline.
   if (!budget.earn(line.size() + 1)) return false;
   const bool timed = worst_steps > kMaxUntimedSteps;
   const int64_t start_ns = timed ? thread_cpu_ns() : 0;

@@ -69,7 +69,7 @@ class HandleTable {
     Use() = default;
     HandleTable* table_ = nullptr;
     Guard file_lock_;
-    Guard handle_lock_;  // serializes the calls on one handle
+    Guard handle_lock_;  // serializes the calls on one handle; empty after a move, which disables the destructor
   };
   // Errors: not_found if the handle is unknown, has expired or has another owner; stale_handle; timeout.
   Result<Use> use(size_t owner, int64_t id, Deadline deadline);

@@ -123,7 +123,8 @@ int TempFile::rename_to(const char* name, bool exclusive) {
   };
   int result = rename(exclusive ? kNoReplace : 0);
   if (!exclusive || !is_unsupported(result)) return result;
-  // linkat also fails if `name` exists. The destructor removes the old name.
+  // RENAME_NOREPLACE is unsupported. Use linkat, which also fails if `name` exists. The destructor then removes the
+  // temporary name.
   result = retry_interrupted([&] { return files_.linkat(dir_fd_, temp_name_.c_str(), dir_fd_, name); });
   if (!is_unsupported(result)) return result;
   // There are no hard links either, as on many FUSE file systems. O_EXCL still selects one winner, but readers can see

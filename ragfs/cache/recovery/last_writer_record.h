@@ -43,7 +43,8 @@ class LastWriterFile {
 
   // True if the last write() succeeded and require_rewrite() has not been called since.
   bool is_current() const { return current_; }
-  // Makes RecoveryManager write the record again before the next mutation, which invalidates the clean marker.
+  // Makes RecoveryManager write a new run ID before the next mutation. That ID does not match the epoch pointer, so an
+  // existing clean marker can no longer cause a warm start.
   void require_rewrite() { current_ = false; }
 
  private:

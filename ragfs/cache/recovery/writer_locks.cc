@@ -10,7 +10,9 @@ WriterLocks::WriterLocks(std::string lock_dir, const StateDir& state_dir)
     : lock_dir_(std::move(lock_dir)), state_dir_(state_dir), locks_(lock_dir_, state_dir.path(), state_dir.files()) {}
 
 Result<GrantedLock> WriterLocks::lock_for_caching(const LockedTree& tree, LockKind preferred) {
-  (void)state_dir_.make();  // acquire() reports a failure that matters
+  // acquire() can lock state_dir only if it exists. An error is ignored here, because state_dir is required only if
+  // there is no lock_dir. In that case acquire() reports the missing directory in GrantedLock::problem.
+  (void)state_dir_.make();
   Result<GrantedLock> lock = locks_.acquire(tree, preferred);
   const auto conflicts = [&] { return !lock && lock.error().code == ErrorCode::lock_conflict; };
   if (conflicts() && preferred == LockKind::exclusive) lock = locks_.acquire(tree, LockKind::shared);

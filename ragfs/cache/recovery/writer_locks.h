@@ -19,12 +19,15 @@ class WriterLocks {
   // outlive this object.
   WriterLocks(std::string lock_dir, const StateDir& state_dir);
 
-  // Locks a backend that will be cached. If `preferred` is exclusive but another process holds a shared lock, or
-  // GrantedLock::problem is set, takes a shared lock instead. The caller must check the kind that was granted.
+  // Locks a backend that will be cached. The caller must check the kind that was granted, because:
+  // - If another process holds a shared lock, this method falls back from exclusive to shared.
+  // - If other writers might not see the lock, as on a network file system, IdentityLocks::acquire() grants only a
+  //   shared lock and gives the reason in GrantedLock::problem.
+  // - If this object has already locked `tree`, acquire() returns that lock unchanged.
   // Errors: read_only if another process holds the exclusive lock (the message names it); other errors of
   // IdentityLocks::acquire().
   Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);
-  // Takes a shared lock unless this process already holds a lock on `tree`. Errors: as above.
+  // Takes a shared lock. As above, an existing lock of either kind on `tree` is kept instead. Errors: as above.
   Result<void> lock_for_writing(const LockedTree& tree);
   // Like lock_for_writing(), for a child of fork(). It does not use this object's table of locks, which another thread
   // may have been changing during the fork. The lock is held until the child exits.

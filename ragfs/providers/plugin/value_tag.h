@@ -13,9 +13,10 @@ namespace ragfs::engine {
 
 inline constexpr size_t kTagBytes = 16;
 
+// The data that the tag's checksum covers. The kind is stored in the tag, so readers need not know it.
 enum class TagKind : uint32_t {
   key_and_size = 1,  // enough for engines that never return torn values
-  all_bytes = 2,
+  all_bytes = 2,     // the key, the size and the whole value; also detects torn values
 };
 
 // Returns the tag to store in front of the value, which is `header` followed by `payload` (see ValueParts).

@@ -1,10 +1,12 @@
 // RedisProvider: stores cache objects in Redis or Valkey, in standalone, Sentinel or cluster mode.
 //
-// A faulty proxy can drop or reorder replies, so every reply is checked against its request. Each stored value ends
-// with an 8-byte hash of its key, and each write is followed by a PING with a unique token. Proxies do not
-// echo the token, so there the reply only has to be PONG.
+// Redis replies carry no request ID, and a faulty proxy can drop or reorder them. Two checks detect this:
+// - Each stored value ends with an 8-byte hash of its key, which a read verifies.
+// - Each write is followed by a PING with a unique token, which the server echoes. A proxy that is recognized as one
+//   (is_behind_proxy()), such as twemproxy, gets a plain PING instead. That check is weaker: any PONG satisfies it.
 //
-// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value (may_resurrect).
+// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value, which is reported
+// as ProviderCapabilities::may_resurrect.
 // Reads and deletes are retried after a lost connection. A put that was sent is not, because its outcome is unknown.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -1,7 +1,11 @@
 // MemoryShard: the index, eviction queues and lock for one hash partition of a MemoryTier.
 //
-// It does not allocate or free entries. Every returned Entry* carries a reference, which the caller drops outside the
-// lock.
+// It does not allocate or free entries. The index holds one reference on each of its entries. Every returned Entry*
+// carries a reference, which the caller drops outside the lock: a new one after a lookup, the index's after a removal.
+//
+// Lookups first search the index without the lock. That is safe during a concurrent removal, because an entry's memory
+// is never unmapped and the reader checks the index again after taking its reference (entry_table.h). Such a lookup can
+// miss an entry that is present, so find() repeats a miss under the lock.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -52,18 +56,20 @@ class alignas(64) MemoryShard {
   Linked link(Entry* entry) RAGFS_EXCLUDES(lock_);
   // Removes and returns the key's entry, or returns nullptr.
   Entry* unlink(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
-  // Removes this exact entry. Returns false if it is no longer in the index.
+  // Removes this exact entry, and the caller receives the index's reference. Returns false if it is not in the index.
   bool unlink_exact(Entry* entry) RAGFS_EXCLUDES(lock_);
   // Replaces `from` with its copy `to`; the tier moves entries this way to empty a fragmented slab. On success, the
   // index takes over the caller's reference on `to`, and the caller receives the index's reference on `from`. Returns
   // false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
-  // Removes victims until they total `want_bytes` or fill `out`, and returns their number. With `force`, a scan that
-  // finds no victim takes the least used unpinned entry.
+  // Moves the entries that S3Fifo::evict() selects from the index to `out`, until they total `want_bytes` or fill
+  // `out`, and returns their number. It stops early if S3Fifo's bounded scan finds no entry to evict. With `force`,
+  // such a scan takes the least used unpinned entry that it saw. `scope` can restrict the eviction to one owner.
   size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
       RAGFS_EXCLUDES(lock_);
-  // Pins a batch of entries starting at the hash bucket `bucket`, and advances it. Returns false at the end of the
-  // table. `out` must be empty, because every entry in it receives a reference.
+  // Iterates over the index: stores the next batch of entries in `out` and advances the cursor `bucket`, which is a
+  // hash bucket number and starts at 0. A batch may be empty. Returns false when no entries are left.
+  // `out` must be empty, because every entry in it receives a reference.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
@@ -78,7 +84,7 @@ class alignas(64) MemoryShard {
   EntryTable table_;  // modified under lock_, read without it
   SpinLock lock_;
   S3Fifo fifo_ RAGFS_GUARDED_BY(lock_);
-  size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);
+  size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);  // the total size as of the last Linked::index_bytes
 };
 
 }  // namespace ragfs

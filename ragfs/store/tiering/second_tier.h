@@ -64,7 +64,7 @@ class SecondTier final : public EvictionSink {
   // Connects the memory tier that evicts into this tier. Call it first. `memory` must stay valid until close().
   void attach(MemoryTier& memory) { memory_ = &memory; }
 
-  // Returns nullopt for a miss. With `prefetched`, a promoted object is put on probation (s3_fifo.h).
+  // Returns nullopt for a miss. With `prefetched`, a promoted object is evicted early unless it gets a hit.
   std::optional<Bytes> get(std::string_view key, uint64_t hash, Deadline deadline, bool prefetched = false);
 
   // Must be held during every put and erase. Deletes the key from disk and blocks its transfer between the tiers.
@@ -103,7 +103,8 @@ class SecondTier final : public EvictionSink {
   uint64_t before_eviction() noexcept override { return shared_->changes.now(); }
   void evicted(const EvictedObject& object, uint64_t ticket) override;
 
-  // An ID that is unchanged across restarts only if no acknowledged change was lost. Empty if a directory is absent.
+  // An ID that is unchanged across restarts only if no acknowledged change was lost. Empty if any directory could not
+  // be opened.
   std::string incarnation() const;
   // Physically removes the keys that start with one of `prefixes` from all disks. Returns the number of live records
   // removed. Errors: unavailable (a directory is out of service), timeout, io.
@@ -123,6 +124,7 @@ class SecondTier final : public EvictionSink {
 
  private:
   SecondTier(SecondTierConfig config, StoreLog log, PosixFiles& files);
+  // For ChangeGuard: registers the change with the ChangeTracker and deletes the key from its disk.
   void begin(uint64_t hash, Deadline deadline);
   // Queues a copy of the object for its disk, unless DiskShard::should_skip() rejects it.
   void offload(const EvictedObject& object, uint64_t ticket);
