@@ -124,8 +124,8 @@ class FlaggedResult : public Result<T> {
   ResultFlags flags_;  // on success; an Error has its own
 };
 
-// flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. There are no
-// overloads for a FlaggedResult that was converted to a plain Result, because that drops the flags of a success.
+// flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. Converting a
+// FlaggedResult<T> to Result<T> drops the flags of a success, so there are deliberately no overloads for such a result.
 ResultFlags flags_of(const Result<Bytes>& result);  // none on success: the result of read() is never cached
 ResultFlags flags_of(const Result<FileContent>& result);
 ResultFlags flags_of(const Result<FileInfo>& result);

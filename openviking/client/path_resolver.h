@@ -38,13 +38,16 @@ class PathResolver {
   ClientResult<void> resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const;
 
   // True if resolve() would leave the text unchanged: it is normalized, and its last byte cannot be white space.
+  // ASCII white space is at most 0x20. A byte of 0x80 or more may end a multi-byte white space character.
   static bool is_plain(std::string_view raw) {
     return PathView::is_normal(raw) && static_cast<unsigned char>(raw.back()) > 0x20 &&
            static_cast<unsigned char>(raw.back()) < 0x80;
   }
 
  private:
-  // Always fails, with upstream's exception for a path that is too long or contains a NUL. It depends on `op`.
+  // Always fails, with upstream's exception for a path that is too long or contains a NUL. That is
+  // AGFSPluginError if `op` can create the path, else AGFSNotFoundError; outside all mounts,
+  // AGFSMountPointNotFoundError.
   ClientResult<void> reject(std::string_view text, ClientOp op) const;
 
   const MountTable& table_;

@@ -6,6 +6,10 @@
 // cancels the move. A repeated move never overwrites an object in the target.
 // A directory marker is unrelated: it is the object "dir/" that makes an empty directory exist.
 //
+// Another process cannot tell a running move from an interrupted one, so it may resume a move that still runs. It first
+// changes the content of the target's marker from "started" to "started, resumed". If the original move then fails, it
+// sees that change and does not remove the copies, which the other process now relies on.
+//
 // Call copy(), or copy_remaining() if is_unfinished(), and then remove_source().
 // Thread-safety: used by one thread, which holds the locks of both paths.
 #pragma once
@@ -20,7 +24,8 @@ namespace ragfs::s3 {
 
 class DirectoryMove {
  public:
-  // `from` and `to` are the keys of directories, so they end with '/'.
+  // `from` and `to` are the keys of directories, so they end with '/'. `call` supplies the Context of the requests and
+  // collects their ResultFlags, such as an unknown outcome. `bucket` and `call` must outlive this object.
   DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to);
 
   // Whether an earlier move between the same directories was interrupted.
@@ -43,9 +48,10 @@ class DirectoryMove {
   Result<void> plan();
   // Creates copies_ and directory_markers_, and verifies them with a listing.
   Result<void> create_targets();
-  // Removes the copies. If that fails, the move stays unfinished.
+  // Undoes a failed copy(): removes the copies and both move markers. With `target_exists`, keeps the target's
+  // directory marker. The move stays unfinished if a removal fails or another process has resumed the move.
   void roll_back(bool target_exists);
-  // `content` records whether the move was resumed; see roll_back().
+  // `content` is kStartedMarker, or kResumedMarker to keep a concurrent roll_back() from removing the copies.
   Result<void> put_move_marker(const std::string& directory, std::string_view content) const;
   Result<void> remove_move_marker(const std::string& directory) const;
   Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;

@@ -224,6 +224,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   } else if (policy.may_fill && content->data.size() <= policy.max_bytes) {
     store(target.at, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
           {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
+    // With `write_admission: read_before`, a later write is cached only if the file is in this set.
     if (FilledKeys* filled = mount.filled_keys()) filled->add(tiers_.key_hash(target.at, ObjectKind::file));
   }
   return content;
@@ -253,7 +254,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
 std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                                size_t max_requests) {
   std::optional<Fill> fill = begin_fill();
-  if (!mount.serves(dir)) fill.reset();
+  if (!mount.serves(dir)) fill.reset();  // caching is off for this mount or path
   const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
   if (!direct_read) return {};
   RAGFS_PAUSE_POINT("walk.before_backend_list");
@@ -327,8 +328,9 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
-  // Lookups expect the epoch XOR BackendDomain::salt, which normally equals write_salt. The salts differ if other
-  // processes write the backend. The entry then appears to be of another epoch, so every hit is revalidated.
+  // A salt gives one backend its own effective epoch. Entries are written with `write_salt` and validated with `salt`
+  // (backend_domain.h). The two are equal unless other processes write the backend. In that case the entry appears to
+  // be of another epoch, so every hit is revalidated.
   info.epoch = fill.epoch ^ at.backend->write_salt;
   info.stamp = fill.sequence();
   info.filled_at_ns = fill.began_ns;

@@ -49,7 +49,8 @@ Result<void> StateDir::make() const {
   for (size_t end = path_.find('/', 1);; end = path_.find('/', end + 1)) {
     const std::string part = path_.substr(0, end);
     const int made = files_.mkdirat(AT_FDCWD, part.c_str(), kDirMode);
-    if (end != std::string::npos) continue;  // an error here also fails the last component
+    // Ignore errors for ancestors. If one is still missing, mkdirat() of the last component fails and is reported.
+    if (end != std::string::npos) continue;
     if (made < 0 && made != -EEXIST) return std::unexpected(error_from_errno(-made, path_));
     return {};
   }

@@ -1,4 +1,5 @@
-// Connection: an authenticated Pipeline to a Redis server, with the identity of that server.
+// Connection: an authenticated Pipeline to a Redis server, with the identity of that server. A Pipeline multiplexes the
+// requests of many threads on one socket.
 //
 // open_connection() resolves the name, connects, performs the TLS handshake, authenticates, selects the database and
 // reads the server's identity, all within one deadline. The identity is therefore known before any reply is used.

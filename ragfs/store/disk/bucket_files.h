@@ -66,7 +66,7 @@ class BucketFiles {
   DiskCounters& counters_;
 
   mutable Mutex mutex_;
-  std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);  // name, counted bytes
+  std::vector<std::pair<std::string, uint64_t>> quarantined_ RAGFS_GUARDED_BY(mutex_);  // name, file size
   std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
   std::atomic<uint64_t> quarantined_bytes_{0};
   std::atomic<bool> has_strays_{false};  // written under mutex_

@@ -75,7 +75,8 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
   if (!begun || (directory.was_clean() && !config_.attach)) return begun;
   const int probed = prober.probe();
-  if (errno_class(-probed) == ErrnoClass::ignore) return {};  // passed, or an error such as ENOSPC
+  // The class `ignore` contains success (0) and the errors that do not indicate a disk failure, such as ENOSPC.
+  if (errno_class(-probed) == ErrnoClass::ignore) return {};
   return fail(ErrorCode::io,
               fmt::format("{}: the disk failed a write and read-back test{} ({}); repair or replace the disk",
                           config_.directory, config_.attach ? "" : " after an unclean shutdown", errno_name(-probed)),

@@ -6,7 +6,8 @@
 // because the error may be transient. It becomes a stray (bucket_files.h): it is not in the index, but a later run may
 // recover it. While a stray exists, every erase therefore logs a tombstone, even for a key that is not in the index.
 //
-// With DiskTierConfig::attach, the background thread deletes the buckets instead, because they have missed deletes.
+// With DiskTierConfig::attach, the background thread deletes the buckets instead. Keys may have been erased while the
+// disk was out of service, and the directory has no tombstones for them.
 //
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once

@@ -30,7 +30,8 @@ namespace ragfs {
 
 class DiskTier {
  public:
-  // Locks the directory and starts recovery in the background. `index` must be unused.
+  // Locks the directory and starts recovery in the background. `index` must be newly constructed. It is a
+  // parameter so that the caller (DiskShard) can keep its own reference.
   // Errors: config, unavailable (drained), and those of OwnedDirectory::open() and DiskRecovery::prepare().
   static Result<std::unique_ptr<DiskTier>> open(DiskTierConfig config, DiskTierEvents events,
                                                 PosixFiles& files = PosixFiles::system(),

@@ -1,11 +1,15 @@
 // FenceRule: test switches that each disable one rule of disk failure handling (docs/design.md 8.1).
 //
 // A test disables a rule with FenceRuleSwitch to show that the rule is needed. Without RAGFS_TEST_HOOKS, fence_rule()
-// is the constant `true`. Rules marked "patch" are disabled by code in tests/mutants, which the product does not
-// contain.
+// is the constant `true`. The comment on each rule states the normal behavior, with the rule enabled. A rule marked
+// "(mutant)" has no switch in the product code; a patch in tests/mutants adds one.
 //
-// A "check" decides whether an error means that the disk has failed: it calls fstat on the cache directory, and fences
-// the disk if that fails too. Reads and offload skip a "suspended" directory until its hung system call returns.
+// A "check" (disk_fence.h) decides whether an error means that the disk has failed. It calls fstat on the cache
+// directory, and fences the disk if that fails too. After a failed open or modifying call, it calls syncfs first. That
+// forces a journal write, which makes XFS on a dead device shut down, so that fstat fails. The result of syncfs is
+// ignored, because a single bad block on a healthy disk also makes it fail.
+//
+// Reads and offload skip a "suspended" directory until its hung system call returns.
 //
 // Thread-safety: all functions may be called from any thread.
 #pragma once
@@ -21,11 +25,11 @@ namespace ragfs {
 enum class FenceRule : uint8_t {
   kFenceNowClass,      // ENODEV, ENXIO, EROFS and ESHUTDOWN fence without a check
   kCheckClass,         // EIO and similar errors trigger a check
-  kIgnoreClass,        // patch: ENOSPC, EMFILE and other errors never fence
-  kVerdictIsFstat,     // patch: the result of syncfs is ignored
-  kSyncOnWriteKind,    // the check after a failed write calls syncfs
-  kNoSyncOnReadKind,   // patch: the check after a failed read does not call syncfs
-  kSingleCheck,        // patch: errors during a check queue only one more check
+  kIgnoreClass,        // all other errors, such as ENOSPC and EMFILE, never fence (mutant)
+  kVerdictIsFstat,     // only fstat decides a check; a failed syncfs does not fence (mutant)
+  kSyncOnWriteKind,    // the check after a failed open or modifying call runs syncfs
+  kNoSyncOnReadKind,   // the check after a failed read does not call syncfs (mutant)
+  kSingleCheck,        // errors during a check queue only one more check (mutant)
   kSyncRateLimit,      // syncfs runs at most once per interval
   kStatWithoutHandle,  // without a directory descriptor, the check calls stat on the path
   kReadsStop,          // a fenced directory receives no system calls
