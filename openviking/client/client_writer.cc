@@ -1,6 +1,11 @@
 // Many steps here only select the exception that upstream raises (tests/python/oracle_calls.json records examples).
-// Taking an automatic lock can create the missing parents of the locked path. A removal, and a rename or copy without
-// a valid source, must leave no new directories behind, so they call ClientLocks::hold() with `make_parents` false.
+//
+// Upstream creates missing parent directories as a side effect of writing a lock file. Two steps reproduce that:
+// - ClientLocks::hold() creates them if it writes a lock file. With the `memory` lock provider it creates only the
+//   directory markers of an object store. With a lock in Redis or a caller's lease it creates nothing.
+// - If the mutation then fails with not_found, with_parents() or rename() creates the parents and retries it.
+// A removal, and a rename or copy without a valid source, must leave no new directories behind, so they call hold()
+// with `make_parents` false.
 #include "openviking/client/client_writer.h"
 
 #include <fmt/format.h>
@@ -26,7 +31,7 @@ std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
   return std::unexpected(to_client_error(info.error(), "", ClientOp::stat));
 }
 
-// Whether an operation creates missing parent directories. It does so only if it also takes its path locks itself.
+// Whether an operation creates missing parent directories. Upstream creates none if automatic locks are disabled.
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace
@@ -48,7 +53,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto guard = locks_.hold(ctx, {{&location, false}});
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto written = with_parents(ctx, location, [&] {
     return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
@@ -64,7 +69,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::create, location); !resolved) return resolved;
-  auto guard = locks_.hold(ctx, {{&location, false}}, ClientOp::create);
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create);
   if (!guard) return std::unexpected(std::move(guard.error()));
   return to_client_result(
       with_parents(ctx, location, [&] { return location.mount.file_system->create(ctx, location.in_mount()); }),
@@ -73,15 +78,15 @@ ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view pat
 
 ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& location) {
   if (is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
-  auto guard = locks_.hold(ctx, {{&location, false}});
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   FileSystem& fs = *location.mount.file_system;
   return to_client_result(with_parents(ctx, location, [&] { return fs.touch(ctx, location.in_mount()); }), location,
                           ClientOp::touch);
 }
 
-// queuefs is exempt from both error translations below. It accepts its control files and rejects all other paths,
-// including directories, with its own errors.
+// As in upstream, a directory is reported as "is a directory", and a file that cannot be created as "not found".
+// queuefs is exempt from both. It accepts its control files and rejects all other paths with its own errors.
 ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   // ClientOp::read reports an invalid name as "not found". It allows lock file names, which lock_and_touch() rejects.
@@ -189,7 +194,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   const auto info = source.mount.file_system->stat(ctx, source.in_mount());
   if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
-  auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, /*make_parents=*/is_file);
+  auto guard = locks_.hold(ctx, {{&target, /*tree=*/false}}, ClientOp::copy, /*make_parents=*/is_file);
   // The source is not a file, and locking failed because the target's parent is missing. Report the source's error,
   // because the copy would have created that parent.
   if (!guard && !is_file && guard.error().type == "AGFSNotFoundError") {
@@ -231,7 +236,7 @@ ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context
     if (auto resolved = resolver_.resolve(text, ClientOp::write, part); !resolved) {
       return std::unexpected(std::move(resolved.error()));
     }
-    targets.push_back({&part, false});
+    targets.push_back({&part, /*tree=*/false});
   }
   auto guard = locks_.hold(ctx, targets);
   if (!guard) return std::unexpected(std::move(guard.error()));

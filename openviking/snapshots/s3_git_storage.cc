@@ -91,6 +91,7 @@ class S3GitStorage final : public GitStorage {
   }
 
  private:
+  // Returns a GET of the whole object.
   s3::S3Request get_request(const std::string& name) const { return s3::Bucket::get_request(key_prefix_ + name, 0, 0); }
 
   ClientResult<std::optional<Oid>> read_ref(const std::string& ref, s3::ObjectMeta& meta) const {

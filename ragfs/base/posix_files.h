@@ -3,6 +3,7 @@
 // Code that stores data on disk uses this interface. Tests substitute one that returns EIO, ENOSPC, EINTR or
 // short transfers (tests/support/faulty_files.h). Each method makes one system call and never retries; file_io.h has
 // the retry loops. Each returns the call's result or the negated errno, so callers never read errno.
+// Only statx() and faccessat() may make a second call: they use an older one if a container runtime blocks the first.
 // Thread safety: all methods may be called from any thread. The caller owns the descriptors.
 #pragma once
 

@@ -9,7 +9,8 @@
 // - detached: no calls and no probes until attach(), because the cache has no active epoch.
 //
 // Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
-// provider works. An in-process provider (zero_copy) cannot block, so it gets no deadline and no concurrency limit.
+// provider works. An in-process provider (zero_copy) gets no deadline and no concurrency limit. It makes no network
+// calls, and the embedded provider limits its own disk reads (SecondTierConfig::read_timeout_ms).
 // Thread-safety: all methods may be called from any thread. No lock is held during a provider call.
 #pragma once
 
@@ -84,7 +85,7 @@ class GuardedProvider {
   void attach(const std::string& incarnation);
 
   // The following methods are those of CacheProvider. A call that takes a deadline ends by that deadline or after
-  // operation_timeout_ms, whichever is earlier.
+  // operation_timeout_ms, whichever is earlier. Neither applies to an in-process provider.
   void prefetch(uint64_t key_hash) const noexcept {
     if (in_process_) provider_->prefetch(key_hash);
   }

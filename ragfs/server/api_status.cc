@@ -158,6 +158,7 @@ HttpResponse cache_rejoin(Services& services, Call& call) {
 
 }  // namespace
 
+// RunOn::loop handlers run on the event loop, so they respond even when all workers are busy. They must not block.
 void add_status_routes(Router& router) {
   for (const std::string prefix : {"", "/api/v1"}) {
     router.add({"GET", prefix + "/health", Access::open, health, RunOn::loop});

@@ -1,6 +1,7 @@
 // The OpenAPI 3.1 document of the HTTP API, read from the embedded copy of openapi.yaml.
 //
-// RequestRules rejects every input that the document does not list. openapi_test.cc compares it with the routes.
+// RequestRules (request_rules.h) rejects every input that the document does not list. openapi_test.cc compares the
+// document with the routes.
 // Thread-safety: all functions may be called from any thread.
 #pragma once
 
@@ -19,7 +20,7 @@ const Json& openapi_source();
 // Returns the operation in openapi_source() that describes `route`, or nullptr.
 const Json* find_operation(const Route& route);
 
-// Returns the document that is served: openapi_source() with `version`, and without the internal extensions.
+// Returns the document that is served: openapi_source() with `version`, and without `x-fragments` and `x-scan`.
 // `with_tokens` is false if the server has no access tokens; the security requirements are then omitted.
 Json openapi_document(std::string_view version, bool with_tokens);
 

@@ -99,7 +99,7 @@ class FillCoordinator {
   // future records until the entry has expired or the epoch ends (docs/design.md 3.5).
   void mark_unknown_put(const CachePath& at, ObjectKind kind, uint64_t epoch);
   // Keeps later readers from joining a running read of this key. A mutation calls it when it commits, because that read
-  // may return the old data.
+  // may return the old data. Does nothing for a subtree; admit() rejects those flights by the subtree's record.
   void close_flight(const CacheKey& key, ObjectKind kind);
   // For a child of fork(), in which the other readers do not exist.
   void abandon_in_child() noexcept;

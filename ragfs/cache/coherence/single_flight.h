@@ -174,6 +174,9 @@ class InflightTable {
 
   // Keeps later readers from joining the flights of all keys with this hash. A mutation calls it when it commits,
   // because those flights may return the old data. Their leaders and present followers are not affected.
+  // This is a second safeguard. The mutation's record is set first and is kept while an older flight runs, so the
+  // `bound` check in enter() rejects the same flights. That check alone covers subtree mutations, and flights that
+  // enter the table during or after this call. An empty table can therefore be skipped without taking the lock.
   void close(uint64_t key_hash) {
     if (size_.load(std::memory_order_seq_cst) == 0) return;
     Shard& shard = shard_of(key_hash);

@@ -34,7 +34,8 @@ constexpr uint64_t hash_of_kind(uint64_t text_hash, ObjectKind kind) {
 
 // Returns the length in bytes of the prefix of `path` that names its scope. A scope is one of OpenViking's units of
 // data: /{account}/resources/<r>, /{account}/user/<space>, /{account}/agent/<space>, /{account}/session/<id> or
-// /{account}/temp. For other paths it is the account.
+// /{account}/temp. For other paths it is the account. Records are never folded above their scope, and hot keys are
+// tracked per scope.
 size_t scope_length(PathView path);
 
 // Encodes a namespace or account as described above.

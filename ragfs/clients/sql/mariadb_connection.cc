@@ -101,7 +101,8 @@ class MariadbConnection::Call {
   static constinit inline thread_local Call* current_ = nullptr;
   MariadbConnection& connection_;
   const Deadline deadline_;
-  Call* const outer_;  // a signal handler may use another connection during wait()
+  // Calls can nest: wait() may run Python's signal handlers (InterruptScope), which may use another connection.
+  Call* const outer_;
   std::optional<DeferFork> defer_fork_;
 };
 
@@ -163,6 +164,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
 std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const char* message) {
   if (timed_out_) return std::unexpected(*timed_out_);
   const ErrorCode kind = mariadb_error_code(code);
+  // The server closes the connection after a packet that is too large.
   if (kind == ErrorCode::network || kind == ErrorCode::too_large) usable_ = false;
   if (kind == ErrorCode::invalid_argument)
     return fail(kind, message);  // omits the server URL, because any HTTP client can see this error

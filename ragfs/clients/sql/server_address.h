@@ -19,7 +19,7 @@ struct ServerAddress {
   int64_t connect_timeout_ms = 5'000;  // total for name resolution, connect and login
   int64_t lock_timeout_ms = 5'000;     // maximum wait for a database lock
   int64_t stall_timeout_ms = 20'000;   // maximum time without data from or to the server, in addition to the lock wait
-  bool sync_commits = false;           // PostgreSQL: override synchronous_commit=off
+  bool sync_commits = false;           // PostgreSQL: make commits durable even if synchronous_commit is off
 
   // Returns a URL without the password, such as "postgresql://user@host:port/database".
   std::string text(std::string_view scheme) const;

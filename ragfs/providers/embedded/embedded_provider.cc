@@ -30,6 +30,7 @@ ProviderCapabilities capabilities_of(const MemoryTier& memory, bool has_disk) {
           .zero_copy = true,
           .enumerates = !has_disk,  // enumeration would have to read every object from disk
           .outlives_process = has_disk,
+          // The memory tier's limit includes the key, so reserve space for the longest key.
           .max_value_bytes = memory.max_object_bytes() - std::min<uint64_t>(kMaxKeyBytes, memory.max_object_bytes())};
 }
 
@@ -144,6 +145,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
 
 Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
+  // A ChangeGuard is a counter, not a lock, so the guards can be taken in any order without deadlock.
   std::vector<SecondTier::ChangeGuard> changes;
   if (second_ != nullptr) {
     changes.reserve(items.size());

@@ -1,10 +1,12 @@
 // DiskIo: the system calls that the disk tier makes on its directory.
 //
-// Calls are registered with the HangWatch while they run, and failures are counted and reported to the DiskFence. Once
-// the directory is fenced, calls return -ECANCELED without reaching the device.
+// Running calls are registered with the HangWatch, so that a hung disk can be detected by their age. Failures are
+// counted and reported to the DiskFence, which decides whether the disk has failed. Once the directory is fenced, calls
+// return -ECANCELED without reaching the device.
 //
-// File names are relative to the directory. Methods return 0 or a byte count on success, and a negated errno on
-// failure. A short transfer is not reported as a disk error.
+// File names are relative to the directory. A method that takes a descriptor uses `name` only for logging. Methods
+// return 0 or a byte count on success, and a negated errno on failure. A short transfer is not reported as a disk
+// error.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
