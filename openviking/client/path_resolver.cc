@@ -61,6 +61,8 @@ ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) cons
     return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
   }
   const size_t prefix_size = best->path.text() == "/" ? 0 : best->path.text().size();
+  // The messages imitate upstream's. The operations below report the operating system's error; all others report that
+  // the path was not found.
   const char* action = op == ClientOp::write    ? "open file"
                        : op == ClientOp::create ? "create file"
                        : op == ClientOp::mkdir  ? "create directory"

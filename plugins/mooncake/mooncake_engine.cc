@@ -25,7 +25,9 @@ struct ragfs_engine_v1_handle {
   size_t replicas = 1;
   std::string segment;    // preferred segment (the memory that one client contributes to the store); "" = any
   bool soft_pin = false;  // evict preferred values last
+  // An erased or overwritten value can reappear, as it can when a segment offloads to an SSD.
   bool may_resurrect = false;
+  // The region passed to register_memory(), which contains the buffers of all items.
   void* registered = nullptr;
   std::atomic<bool> incarnation_stale{true};  // the master may have restarted and lost all objects
   std::atomic<bool> unreachable{false};  // the last call failed to reach the master; another would block for seconds
@@ -267,6 +269,7 @@ void incarnation(Handle* handle, char* out, size_t out_size) {
 }
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
+// The two null entries are the optional functions put_if_absent_tx and warning (ragfs_engine_v1.h).
 constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     sizeof(ragfs_engine_v1),
                                     "mooncake",

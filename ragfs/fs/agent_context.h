@@ -1,7 +1,8 @@
 // write_context(): writes the files that make up one context directory: its content, abstract and overview.
 //
 // It makes one write_many() call, so a cache stores the values with one atomic put if the provider supports that, and
-// invalidates the directory's listing once. The call is not atomic: readers may see some files before the others.
+// invalidates the directory's listing once. The backend writes are not atomic as a group, so readers may see some files
+// before the others.
 // Thread safety: no shared state; runs on the caller's thread.
 #pragma once
 

@@ -1,8 +1,8 @@
 // Recursive grep on top of a source of listings and file contents.
 //
-// The default style searches every file. The local style behaves like ripgrep: it skips hidden, ignored and binary
-// files, and decodes UTF-16 that has a byte order mark. Matches go to a sink as they are found. Files are searched in
-// the order of their path components.
+// GrepStyle::everything() searches every file. GrepStyle::local(), which localfs uses, behaves like ripgrep: it skips
+// hidden, ignored and binary files, and decodes UTF-16 that has a byte order mark. Matches go to a sink as they are
+// found. Files are searched in the order of their path components.
 // Thread safety: no shared state.
 #pragma once
 
@@ -47,7 +47,7 @@ Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView r
 // Implements FileSystem::grep(). Skips files that were removed after they were listed, and entries that are neither
 // files nor directories.
 // Errors: not_found (`root`); invalid_operation (`Invalid regex pattern: ...`, or the pattern or the ignore rules
-// exhaust the SearchBudget); timeout; those of the source.
+// exhaust the SearchBudget of search_budget.h); timeout; those of the source.
 Result<void> walk_grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style,
                        const GrepSource& source, const GrepSink& sink);
 

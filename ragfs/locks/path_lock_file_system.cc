@@ -138,7 +138,8 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  // The rename also moves the lock files inside `from`. `removal` keeps their locks valid meanwhile.
+  // The rename also moves the lock files inside `from`. While `removal` exists, their locks stay valid but are not
+  // renewed, because a renewal could recreate a lock file at its old path.
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
   FlaggedResult<void> renamed = inner_->rename(ctx, from, to);

@@ -14,13 +14,13 @@ struct HttpCounters {
   using Counter = std::atomic<uint64_t>;
   Counter connections_total{0};
   Counter connections_rejected{0};  // at max_connections
-  Counter connections_evicted{0};   // closed to make room for another connection or body
+  Counter connections_evicted{0};   // closed to free a connection slot or body buffer memory for another client
   Counter requests_total{0};
   std::array<Counter, 6> by_class{};  // responses by status / 100
   Counter fast_path_hits{0};          // cache hits served without a worker
   Counter malformed{0};               // rejected by the parser
   Counter unauthorized{0};            // missing or unknown token
-  Counter forbidden{0};               // missing scope, read-only server or foreign origin
+  Counter forbidden{0};               // missing scope, read-only server or cross-origin browser request
   Counter overloaded{0};              // 503 for a full queue or full buffers
   Counter header_timeouts{0};
   Counter idle_timeouts{0};

@@ -21,7 +21,8 @@ struct LocalConfig {
   int64_t stale_temp_age_ms = 3'600'000;
   // Maximum number of attempts to read or copy a file that keeps changing. The call then fails with `io`.
   int snapshot_attempts = 8;
-  // The mount point of this backend. Context::root is a path of the whole tree; this prefix is removed from it.
+  // The mount point of this backend. Context::root, the directory to which a caller is confined, includes the mount
+  // point. The backend removes this prefix to find that directory below root_dir.
   Path mount_path;
 
   // Errors: config. The message names the field, its value and the allowed range.

@@ -56,7 +56,8 @@ class CacheReader {
 
   // Looks in the near cache, then in the provider. A provider error counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
-  // One result per key. Takes one round trip to the provider, and a second one for the keys that need step 3.
+  // One result per key. Takes one round trip to the provider, and a second one for the keys that need step 3. Those
+  // keys are fetched again because a lookup must read the records before the entry.
   std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
                                         NearCopy near_copy = NearCopy::no);
 
@@ -98,8 +99,8 @@ class CacheReader {
   Validity get_and_validate(const CachePath& at, const Observation& records, const Header& header, const Get& get);
   // Reads the records that cover the entry: under their locks if `exactly`, else from the lock-free hash buckets.
   Observation observe(const CachePath& at, ObjectKind kind, bool exactly) const;
-  // Repeats step 1 without the subtree mutations of other /ACCOUNT/KIND/NAME directories, which cannot cover the entry.
-  // If the entry passes, advances `validated_at` and returns true.
+  // Repeats step 1 without the subtree mutations of other /ACCOUNT/KIND/NAME directories (such as /acme/resources/faq),
+  // which cannot cover the entry. If the entry passes, advances `validated_at` and returns true.
   bool skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash, std::atomic<uint64_t>& validated_at) const;
 
   // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.

@@ -57,16 +57,22 @@ void CacheWriter::erase_near(const MutationPlan& plan) {
   }
 }
 
-// A path through a symlink has its own lock, so two writes of one file can overlap, and only the backend knows which
-// came last. A write through a link records the target's subtree before it returns. If no such record is newer than our
-// start, either our value is the latest or a future record will invalidate it. Otherwise the put is skipped.
+// Puts the new values, unless an alias write may have replaced them. An alias write is a write of the same file through
+// a symlink. It locks a different path, so it can overlap ours, and only the backend knows which write came last.
+// Before it returns, it sets a subtree record that covers the file. was_written_through_alias() looks for that record:
+// - If the record is running or is newer than our start, our value may be stale, and the put is skipped.
+// - Otherwise our value is the latest, or the alias write sets its record after the check. That late record has a
+//   higher sequence number than our commit, so it invalidates our entry.
 //
-// If that future record were dropped between the check and our put, nothing would invalidate our stale entry. A new
-// epoch or a sweep could drop it, so two steps precede the check:
-// - The epoch is read. If a new epoch drops the record, our entry has the old epoch and is invalid.
-// - The put registers as a near copy, although it is not one, because no sweep starts while a near copy is running.
-//   A sweep erases the invalidated entries and then drops their records. One that starts after our put finds our
-//   entry. One that started before the registration cannot drop the future record, which is newer than that sweep.
+// The late record could be set and dropped again before our put arrives, which would leave a stale entry valid. Two
+// steps before the check protect against the two events that could drop it:
+// - A new epoch: the epoch is read first, so our entry then carries the old epoch and is invalid.
+// - A sweep: it reads the current sequence number, erases the invalidated entries, and drops the records up to that
+//   number. It does not start while a near copy is running, so the put registers as one. A sweep that started before
+//   the registration has read a number below that of the late record, and keeps the record. A sweep that starts after
+//   the put erases our entry before it drops the record.
+// The registration fails at shutdown and when the FillRegistry is full. After a skipped put, erase_others() deletes the
+// old entries.
 void CacheWriter::write_through(Update& update, std::span<const NewValue> values) {
   const uint64_t epoch = epochs_.current();
   if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutAfterAliasWrite)) return put(update, values, epoch);

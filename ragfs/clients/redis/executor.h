@@ -30,7 +30,7 @@ class Executor {
   Executor(ClientContext& context, Router& router)
       : context_(context), router_(router), value_limit_(context, router) {}
 
-  // Callers check each value with it before they send it.
+  // Callers check the size of each value with it first, because Redis closes the connection on an oversized command.
   ValueLimit& value_limit() { return value_limit_; }
 
   // Returns the replies. Errors: those of NodePool::run(), or the first error reply.
@@ -52,6 +52,7 @@ class Executor {
   // Returns one result per item, in order.
   std::vector<Result<RespValue>> run_many(const Batch& batch, Deadline deadline);
 
+  // Sends PING to each primary in turn, and stops at the first error.
   Result<void> ping_all(Deadline deadline);
 
   // Counts an error reply from `pool`, refreshes the topology or reconnects if necessary, and converts it to an Error.

@@ -31,6 +31,7 @@ Result<Endpoint> Endpoint::parse(std::string_view text) {
   if (rest.starts_with("unix://")) {
     out.path = rest.substr(7);
     if (!out.path.starts_with('/')) return invalid_endpoint(text, "the path is not absolute");
+    // The path must fit in sockaddr_un::sun_path, which has 108 bytes on Linux.
     if (out.path.size() > 100) return invalid_endpoint(text, "the socket path is longer than 100 bytes");
     return out;
   }

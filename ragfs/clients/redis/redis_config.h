@@ -61,7 +61,8 @@ struct RedisConfig {
   int64_t verify_interval_ms = 1000;  // how often a connection in use checks for a restart or failover
   TlsConfig tls;
 
-  // Errors: config; the message names the field and the allowed values.
+  // Errors: config; the message names the field and the allowed values. The restrictions on read_from_replica are
+  // checked in ragfs/config/config.cc instead.
   Result<void> validate() const;
 };
 

@@ -29,7 +29,7 @@ class AlignedBuffer {
   struct Free {
     void operator()(char* block) const noexcept;
   };
-  class Owner;
+  class Owner;  // holds the block after take(), and frees it when the last Bytes is released
   std::unique_ptr<char, Free> block_;
   size_t capacity_ = 0;
 };

@@ -36,7 +36,6 @@ Result<uint32_t> DiskRecovery::prepare(OwnedDirectory& directory, TombstoneLog& 
   return next_id;
 }
 
-// Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
 Result<uint32_t> DiskRecovery::scan_directory() {
   std::vector<std::string> names;
   if (const int result = io_.list(names); result < 0) {
@@ -111,7 +110,6 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
   return started;
 }
 
-// For starting on a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
 bool DiskRecovery::free_some_space() {
   if (files_.remove_one_quarantined()) return true;
   if (bucket_ids_.empty()) return false;

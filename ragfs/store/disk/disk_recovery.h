@@ -52,9 +52,13 @@ class DiskRecovery {
   int64_t duration_ns() const { return duration_ns_.load(); }
 
  private:
+  // Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
   Result<uint32_t> scan_directory();
+  // Records the start of this run. After an attach or an unclean shutdown, also tests the disk with `prober`.
   Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
+  // Loads the logged tombstones and starts the log. If the log is damaged or missing, quarantines all buckets.
   Result<void> open_log(TombstoneLog& tombstones);
+  // For a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
   bool free_some_space();
   void run();
   void recover_bucket(uint32_t id);
