@@ -21,6 +21,7 @@ class MetricsEndpoint;
 
 class Client {
  public:
+  // Starts the cache and, if configured, the metrics endpoint. The client has no mounts yet; add them through mounts().
   static ClientResult<std::unique_ptr<Client>> open(Options options);
   // Releases all leases and calls close().
   ~Client();
@@ -33,7 +34,8 @@ class Client {
   ClientWriter& writer() { return writer_; }
   const Instance& instance() const { return *instance_; }
   const Options& options() const { return options_; }
-  // The unmounted s3fs backend whose bucket stores snapshots. Requires options().git.s3.
+  // The S3 backend that stores OpenViking's Git snapshots (git_options.h). It is not mounted.
+  // Requires options().git.s3.
   const FileSystem& git_s3fs() const { return *git_s3fs_; }
 
   // Closes the cache and stops renewing locks in the background. File operations continue to work. Idempotent.

@@ -18,9 +18,9 @@ namespace ragfs::cli {
 
 struct GlobalOptions {
   std::string config_file;
-  std::string root;
-  std::string server;  // the URL of a running `ragfs serve`
-  std::string token_file;
+  std::string root;        // a local directory to mount at "/", instead of a configuration file
+  std::string server;      // the URL of a running `ragfs serve`
+  std::string token_file;  // contains the access token for `server`; "" = use $RAGFS_TOKEN
   bool json = false;
   bool no_color = false;
   double timeout_s = 0;  // 0 = none
@@ -50,7 +50,8 @@ class Session {
   // Returns --server, else $RAGFS_SERVER, else "".
   std::string server_url() const;
   // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
-  // --durability. Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
+  // --durability. `mounts` says whether a configuration without mounts is an error.
+  // Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
   Result<Config> load(MountsNeeded mounts = MountsNeeded::yes) const;
   // Returns the instance, which the session owns. Errors: those of load() and Instance::open().
   Result<Instance*> instance();

@@ -37,7 +37,8 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
 }
 
 // Called before each check of a request's conditions. Backs off before a retry, because another process may be in
-// the middle of its own compare-and-swap.
+// the middle of its own compare-and-swap. Conditions need the read scope, because their outcome would let a write-only
+// caller test guesses at the content.
 Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
   if (!call.caller.scopes.read) {
     return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
@@ -47,6 +48,7 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
                             fmt::format("{}: another process keeps changing the file; try again", path.text()));
   }
   if (attempt == 0) return {};
+  // The event is never set, so this is a sleep.
   OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ms(int64_t{1} << attempt)));
   return {};
 }

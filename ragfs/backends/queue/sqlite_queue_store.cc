@@ -48,7 +48,8 @@ CREATE TABLE IF NOT EXISTS queue_messages (
   created_at INTEGER DEFAULT (strftime('%s', 'now'))
 );
 )sql";
-// Runs after add_missing_columns().
+// Runs after add_missing_columns(), because the indexes use those columns. The last statement registers every queue
+// that has messages but no row in queue_metadata.
 constexpr std::string_view kIndexes = R"sql(
 CREATE INDEX IF NOT EXISTS idx_queue_status ON queue_messages(queue_name, status, id);
 CREATE INDEX IF NOT EXISTS idx_queue_message_id ON queue_messages(queue_name, message_id);
@@ -69,6 +70,7 @@ class InUseLock {
     if (!locked && locked.error().sys_errno != EWOULDBLOCK) return std::unexpected(locked.error());
     return locked.has_value();
   }
+  // Takes the lock in shared mode. If this process holds it exclusively, flock() converts it.
   Result<void> lock_shared() {
     if (holds_shared_) return {};
     // Another process has the lock exclusively while it migrates and recovers the database.

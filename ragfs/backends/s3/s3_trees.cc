@@ -14,7 +14,8 @@
 
 namespace ragfs::s3 {
 
-// Returns a source that serves listings from `tree`, which is loaded on first use.
+// Returns a source that serves listings from `tree`, which is loaded on first use. It has no prefetch callback
+// (DirectorySource::upcoming). The arguments must outlive the source.
 DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree) {
   const auto list = [this, &ctx, root, &tree](PathView dir) -> Result<std::vector<FileInfo>> {
     const Result<std::string> key = codec_.directory_key(dir);
@@ -24,6 +25,7 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
       if (!root_key) return std::unexpected(root_key.error());
       tree.emplace(codec_, *root_key);
       bool complete = true;
+      // A flat listing: `by_directory` is false.
       const Result<void> listed =
           bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return complete = tree->add(page.objects); });
       // A policy may allow listings only with a delimiter. The directories are then listed one by one.
@@ -45,7 +47,7 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   KeyTree tree(codec_, *key);
   size_t requests_left = max_requests;
   bool complete = true;
-  const Result<void> listed = bucket_.list(ctx, *key, false, [&](ListingPage&& page) {
+  const Result<void> listed = bucket_.list(ctx, *key, /*by_directory=*/false, [&](ListingPage&& page) {
     const bool more = tree.add(page.objects) && --requests_left > 0;
     complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
     return more;

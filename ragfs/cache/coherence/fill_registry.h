@@ -4,8 +4,8 @@
 // before it takes its sequence number and deregisters after its put has returned.
 //
 // Fills are numbered consecutively. After setting a record, a mutation reads the last number issued (the watermark).
-// Every fill that is older than the record has a number at or below the watermark. A delete is therefore final if it is
-// issued after all_ended_through(watermark) became true.
+// Every fill that is older than the record has a number at or below the watermark. Once all_ended_through(watermark) is
+// true, no fill can store older data. A delete that is issued after that point is therefore not undone by a late put.
 //
 // Bounds: at most `max_fills` running fills, and at most kMaxNumbers started since the oldest running one, so that a
 // hung fill cannot grow the table without limit.

@@ -2,7 +2,8 @@
 //
 // The first mutation of a backend calls EpochSource::admit(); later ones cost only a few atomic operations. close()
 // revokes all admissions but does not block later mutations: the next mutation of each backend calls admit() again.
-// RecoveryManager uses this to rewrite the last-writer record, so that a later mutation invalidates the clean marker.
+// A mutation after close() is not listed in the clean marker, so the next run must not start warm from that marker.
+// RecoveryManager::admit() prevents that by writing a new run ID to the last-writer record.
 // Thread-safety: all methods may be called from any thread. No lock is held during admit().
 #pragma once
 

@@ -71,7 +71,8 @@ class RedisClient final : public CommandRunner {
  private:
   RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls);
   uint16_t slot_of(std::string_view key) const;
-  // Errors: those of ValueLimit::check().
+  // Rejects an oversized command before it is sent, because the server would close the connection (value_limit.h).
+  // Errors: too_large; those of ValueLimit::check().
   Result<void> check_size(std::string_view key, const Words& words, Deadline deadline);
   Result<RespValue> execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline);
   // Runs in the child after fork(), which must not use the parent's connections.

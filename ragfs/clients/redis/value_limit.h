@@ -4,7 +4,8 @@
 // other requests on the connection and look like an outage. Neither limit can be set below 1 MiB, so smaller values
 // need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a command of
 // the same size that has no effect is sent on a separate connection. All servers of a client are assumed to have the
-// same limits. Thread-safety: all methods may be called from any thread. No lock is held during I/O.
+// same limits.
+// Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
 #include <cstdint>

@@ -75,6 +75,8 @@ constexpr size_t kFilesPerRenewalThread = 8;
 
 // For a lease, a failure to create the lock file is reported with upstream's message. For the automatic lock of one
 // mutation (no lock_path), the backend's error is returned, because the mutation would have failed with it too.
+// Two errors are unchanged for a lease as well: `internal`, which LockFileIo uses for errors that already have
+// upstream's message, and `read_only`, so that the caller can recognize a read-only backend.
 Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
   // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
   if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
@@ -86,7 +88,9 @@ Error creation_error(const Error& error, const LockRequest& request, std::string
                                            file.substr(0, file.rfind('/')), error.text())};
 }
 
-// Returns the lock that `file` represents, if `covered` or the file name identifies it.
+// Returns the element of `covered` whose lock file is `file`. `covered` lists the locks that a handoff claims.
+// Old OpenViking versions send an empty list. The path is then derived from the file name, and the result is a tree
+// lock; adopt_one() reduces it to the kind that the token has.
 std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
   std::vector<LockRequest> candidates = covered;
   if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
@@ -309,7 +313,9 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   if (file.removals > 0) return true;  // a write could recreate the file; ~Removal() rewrites it
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
   const int64_t previous_ns = file.stored.time_ns;
-  // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+  // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
+  // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
+  // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
   const bool is_parked = file.parked_references > 0 && file.parked_references == file.references;
   const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
   if (!updated) return std::unexpected(updated.error());
@@ -417,7 +423,8 @@ bool FileLeaseStore::park(const Requests& requests, const std::string& owner) {
 
 Result<bool> FileLeaseStore::resume(const Requests& requests, const std::string& owner) {
   References references = references_of(requests, owner);
-  std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });  // as adopt()
+  // Use the same order as adopt(), so that the first file determines the winner of a race with another adopter.
+  std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
   for (const Reference& reference : references) {
     const Exclusive exclusive(*this, *reference.file);
     if (auto held = rewrite(*reference.file, owner + adopter_suffix_); !held || !*held) return held;
@@ -437,6 +444,7 @@ Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& 
   const auto primary = io_.read(name);
   if (!primary) return std::unexpected(primary.error());
   if (!*primary) return std::nullopt;
+  // A handoff must not claim more than the token provides. Without `covered`, it claims no kind (see locked_by()).
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
     return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
   }
@@ -512,6 +520,7 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
     file->displaced = true;
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
+    // This is the lock of the directory itself. Its guard is always a tree lock, which covers both kinds of lock.
     const Target guard{file->path, sidecar_lock_path(file->path), true};
     // A process that competed for the lock may keep a file there until its second conflict search.
     for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {

@@ -33,7 +33,7 @@ class LockFileIo {
  public:
   // How a search treats a stale token: delete it, skip it, or report it as a conflict.
   enum class StaleTokens : uint8_t { remove, ignore, count };
-  // `foreign`: the file holds another owner's token.
+  // Result of replace() and remove(). `foreign`: the file holds another owner's token, or one that `exact` rejects.
   enum class Update : uint8_t { done, missing, foreign };
 
   // `table` is the instance's mount table, used for the changes that the cache must see. Each of its mounts must be a
