@@ -17,7 +17,7 @@ inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }
 inline bool is_ascii_letter(char32_t c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 inline bool is_digit(char32_t c) { return c >= '0' && c <= '9'; }
 
-// Unicode's White_Space, which lacks the four separator controls that is_space() includes.
+// Unicode's White_Space, which lacks the four separator controls (U+001C to U+001F) that is_space() includes.
 inline bool is_white_space(char32_t c) { return is_space(c) && (c < 0x1c || c > 0x1f); }
 inline bool is_one_of(char32_t c, std::u32string_view set) { return set.find(c) != set.npos; }
 
@@ -28,6 +28,7 @@ size_t skip(std::u32string_view text, size_t i, const Predicate& predicate) {
   return i;
 }
 
+// Converts each character to lower case by Unicode's rules. The result can be longer than `text`.
 std::u32string lower(std::u32string_view text);
 
 // Converts "API-Key" and "api_key" to "apikey".

@@ -17,7 +17,8 @@
 namespace ragfs::openviking {
 namespace {
 
-// The handle that OpenViking (the host) holds. A child of fork() leaks the inherited Commands and opens its own.
+// The handle that OpenViking (the host) holds. A child of fork() opens its own Commands. It leaks the inherited one,
+// whose threads do not exist in the child and whose connections and files the parent still uses.
 class Provider {
  public:
   Provider(const HostMemory& host_memory, std::string_view parameters, std::unique_ptr<Commands> commands)
@@ -140,6 +141,8 @@ int32_t get(void* provider, Slice key, OptionalBuffer* out, Buffer* error) {
       [&](const HostMemory& memory, const auto& value) { return memory.copy_out(value, *out); });
 }
 
+// `options.condition` has the values of Condition: 0 always, 1 only if the key is absent, 2 only if it is present.
+// `*not_met` becomes 1 if the condition prevented the write.
 int32_t set(void* provider, Slice key, Slice value, SetOptions options, uint8_t* not_met, Buffer* error) {
   // "Never expires" is a negative value in SetOptions but 0 in SetRule, so an expiration of 0 ms becomes 1 ms.
   const SetRule rule = {.ttl_ms = options.expiration_ms < 0 ? 0 : std::max<int64_t>(options.expiration_ms, 1),
@@ -181,11 +184,13 @@ int32_t mset(void* provider, const KeyValue* entries, size_t count, Buffer* erro
   });
 }
 
+// Runs the Redis command `words` (its name, then its arguments) and passes the reply to `output`.
 template <typename Output>
 int32_t command(void* provider, Buffer* error, const Words& words, const Output& output) noexcept {
   return call_with_output(provider, error, [&](Commands& commands) { return commands.run(words); }, output);
 }
 
+// The `output` arguments for command(), one for each type of reply.
 template <typename Number>
 auto number_into(Number* out) {
   return [out](const HostMemory&, const RespValue& reply) {
@@ -199,6 +204,7 @@ auto text_into(OptionalBuffer* out) {
     return memory.copy_out(reply.is_null() ? std::nullopt : std::optional(reply.text), *out);
   };
 }
+// A null reply becomes an empty array. A single string, as from LPOP without a count, becomes an array of one.
 auto texts_into(Array<Buffer>* out) {
   return [out](const HostMemory& memory, const RespValue& reply) {
     std::vector<Bytes> items;

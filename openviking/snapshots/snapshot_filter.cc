@@ -68,6 +68,8 @@ ClientResult<SnapshotFilter> SnapshotFilter::parse(std::string_view text) {
 bool SnapshotFilter::is_built_in_exclusion(std::string_view file) {
   const std::string_view top = file.substr(0, file.find('/'));
   const std::string_view name = file.substr(file.rfind('/') + 1);
+  // The leading '/' lets the substring tests match the first component too. Unlike is_internal_name(name), the test for
+  // ".path.ovlock" also matches ancestors, and names that only start with it.
   const std::string absolute = fmt::format("/{}", file);
   return std::ranges::find(kWorkAreas, top) != kWorkAreas.end() || name == kAbstractName || name == kOverviewName ||
          is_internal_name(name) || name.ends_with(".faiss") || name.ends_with(".index") ||

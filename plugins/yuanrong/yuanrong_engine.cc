@@ -1,7 +1,10 @@
 // The engine plugin for openYuanrong DataSystem, using the KVClient of its C++ SDK.
 //
-// A key keeps the write mode that it was created with, so all keys use NONE_L2_CACHE_EVICT, which lets a full worker
-// evict them. Calls ignore their `timeout_ms` argument; they are bounded by the SDK's request_timeout_ms.
+// A worker is a DataSystem server process, which holds values in its memory. All keys use the write mode
+// NONE_L2_CACHE_EVICT, which lets a full worker evict them. The mode is not configurable: a key keeps the mode that it
+// was created with, and keys that cannot be evicted would make a full worker fail writes.
+//
+// Calls ignore their `timeout_ms` argument; they are bounded by the SDK's request_timeout_ms.
 // include/ragfs/ragfs_engine_v1.h specifies the functions of kTable.
 #include <dlfcn.h>
 #include <sys/stat.h>
@@ -98,7 +101,7 @@ std::vector<WorkerAddress> parse_addresses(const std::string& text, Options& opt
 // The SDK reads these variables when its first client is created. Existing values are kept.
 void configure_sdk_logging(const std::string& log_dir) {
   if (!log_dir.empty()) ::setenv("DATASYSTEM_CLIENT_LOG_DIR", log_dir.c_str(), 0);
-  ::setenv("DATASYSTEM_MIN_LOG_LEVEL", "2", 0);
+  ::setenv("DATASYSTEM_MIN_LOG_LEVEL", "2", 0);  // errors and fatal errors only
   ::setenv("DATASYSTEM_LOG_MONITOR_ENABLE", "false", 0);
 }
 

@@ -69,6 +69,7 @@ class Walker {
 
   // Lists `dir` and pushes a frame for it. Skips a subdirectory that no longer exists.
   Result<void> push_directory(PathView dir) {
+    // should_stop() covers the deadline and cancellation. An interrupt (Ctrl-C) is checked only once per directory.
     if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, dir);
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {

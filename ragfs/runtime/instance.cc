@@ -18,6 +18,7 @@ namespace {
 std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "no cache is configured"); }
 
 // A mount inside the storage of another mount shares files with it, so both use the cache keys of the outermost one.
+// Returns the default value, which selects the backend's own identity, if no configured mount encloses `mount`.
 // Errors: those of opening the outermost backend.
 Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Config& config) {
   IdentityLocation result;
@@ -73,7 +74,7 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // The loader has checked a configuration that comes from a file.
+  // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
   if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
     return std::unexpected(used.error());
   }
@@ -126,7 +127,8 @@ Result<void> Instance::open_cache(const Config& config, const std::vector<Opened
   auto opened = CacheLayer::open(config, mounts, warnings, std::move(log));
   if (!opened) return std::unexpected(std::move(opened.error()));
   CacheLayer* expected = nullptr;
-  if (!cache_.compare_exchange_strong(expected, opened->get())) {  // another thread was faster
+  if (!cache_.compare_exchange_strong(expected, opened->get())) {
+    // Another thread has opened the layer first and reports its warnings. Discard this layer and the duplicates.
     warnings.clear();
     return {};
   }

@@ -30,6 +30,8 @@ OwnedFd open_component(PosixFiles& files, int dir_fd, const std::string& name, i
   struct stat status = {};
   if (const int result = stat_fd(files, fd.get(), status); result < 0) return {files, result};
   if (S_ISLNK(status.st_mode)) return {files, -ELOOP};
+  // If the name is a directory now, it was replaced between the two opens. ELOOP makes a caller that follows symlinks
+  // try it again.
   if (not_a_directory) return {files, S_ISDIR(status.st_mode) ? -ELOOP : -ENOTDIR};
   return fd;
 }

@@ -55,6 +55,7 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
 
 CoherenceDomain::~CoherenceDomain() {
   fork_guard_ = ForkGuard();
+  // The provider is shared and may outlive the domain, so its listeners must be removed.
   // Removing a listener waits until it has finished running. In a child of fork(), its thread no longer exists.
   if (in_child()) return;
   provider().provider().watch_incarnation({});
@@ -69,8 +70,9 @@ void CoherenceDomain::watch_provider(const DomainStart& start) {
     if (rule_enabled(Rule::kEpochOnIncarnation)) epochs_.renew();
   };
   guarded.provider().watch_incarnation(on_new_incarnation);
-  // The GuardedProvider compares with the incarnation that it was given when the epoch began. Without an EpochSource
-  // (tests and tools), EpochState::renew() does not pass one, so only the provider's own report is used.
+  // The GuardedProvider compares with the incarnation that EpochState::begin() passes to attach(). Without an
+  // EpochSource (tests and tools), EpochState::renew() does not call begin(), so the expected incarnation would never
+  // be updated. Only the provider's own report is used then.
   if (start.epoch_source == nullptr) return;
   guarded.watch_incarnation(on_new_incarnation);
   const auto on_reconnect = [source = start.epoch_source] { source->provider_reconnected(); };

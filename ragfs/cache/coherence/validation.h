@@ -14,7 +14,7 @@ namespace ragfs {
 enum class Validity : uint8_t {
   valid,
   absent,                   // the lookup found no intact entry
-  other_epoch,              // a file's entry may still be served after revalidation
+  other_epoch,              // a file may still be served after revalidation; a listing has no version to compare
   other_epoch_and_expired,  // not eligible for revalidation
   expired,
   // The remaining ones come from mutation records.
@@ -31,7 +31,9 @@ constexpr bool is_rejected_by_records(Validity validity) { return validity >= Va
 //   return an entry that a dropped record covered.
 // - `epoch` after the get. A failover during the get may have brought deleted entries back.
 // `epoch` is the current epoch XOR BackendDomain::salt, a number that lets one backend identity change its epoch alone.
+// An entry is stale if its sequence number (`stamp`) is below that of a record (`value`).
 // An entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
+// rule_enabled() is always true outside tests (rules.h).
 template <typename Header>
 Validity validate_entry(const Header& entry, const Observation& records, uint64_t epoch, const DomainClock& clock) {
   const bool expired = entry.expires_at_ns != 0 && (clock.now_ns() >= entry.expires_at_ns ||

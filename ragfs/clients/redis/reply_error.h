@@ -1,5 +1,6 @@
 // Classifies Redis error replies, so that each kind can be counted and handled separately.
 //
+// Redis Cluster hashes each key to one of 16384 slots, and assigns each slot to a node.
 // Thread-safety: pure functions.
 #pragma once
 
@@ -17,7 +18,7 @@ enum class ReplyError : uint8_t {
   ask,           // the key has already migrated to another node
   try_again,     // the command's keys are split by a running slot migration
   cluster_down,  // no node owns the slot
-  cross_slot,
+  cross_slot,    // the command's keys are in different slots
   loading,        // the server is loading its data from disk
   master_down,    // the replica is disconnected from its primary
   read_only,      // the server has become a replica

@@ -58,7 +58,8 @@ class RespParser {
   std::nullptr_t reject(const char* reason);
 
   bool bulk_fits(size_t size) const;
-  // Applies the limits to the element that the reader is waiting to complete, and takes over a large string.
+  // Applies the limits to the element that the reader is waiting to complete. If it is a large bulk string, moves the
+  // bytes received so far from the reader to `large_`, which also receives the rest.
   void check_incomplete_element();
 
   const RespLimits limits_;

@@ -1,3 +1,8 @@
+// Entry::kIndexed is set while an entry is in table_ and fifo_. Lookups do not read it. MemoryTier reads it without the
+// lock when it empties a slab, to select the entries to move; relocate() then checks the index under the lock.
+//
+// S3Fifo finds an entry's queue from its state bits, so a removal clears the state only after the call to fifo_. Under
+// the lock, table_ and fifo_ may be updated in either order, because lock-free readers use only table_.
 #include "ragfs/store/memory/memory_shard.h"
 
 namespace ragfs {
@@ -23,10 +28,11 @@ MemoryShard::Linked MemoryShard::link(Entry* entry) {
 MemoryShard::Linked MemoryShard::link_locked(Entry* entry) {
   Linked result;
   result.replaced = table_.find(entry->key(), entry->hash());
+  // Keeps kPreferred and kProbation, which the caller sets from the options of the put.
   entry->set_state(entry->state() | Entry::kIndexed);
   if (result.replaced != nullptr) {
     table_.replace(result.replaced, entry);
-    fifo_.renew(result.replaced, entry);
+    fifo_.renew(result.replaced, entry);  // the new entry joins the head of a queue
     result.replaced->set_state(0);
     result.done = true;
     return result;
@@ -68,7 +74,7 @@ bool MemoryShard::unlink_exact(Entry* entry) {
 bool MemoryShard::relocate(Entry* from, Entry* to) {
   const SpinLockGuard guard(lock_);
   if (!table_.contains(from)) return false;
-  fifo_.replace(from, to);
+  fifo_.replace(from, to);  // `to` takes over the queue position and the state, including kIndexed
   table_.replace(from, to);
   from->set_state(0);
   return true;
@@ -82,7 +88,8 @@ size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool force, cons
     Entry* victim = fifo_.evict(now_ms, force, scope);
     if (victim == nullptr) break;
     table_.remove(victim);
-    // Keep the bits that decide whether the victim is written to disk, unless it was prefetched and never hit.
+    // Keep the bits that decide whether the victim is written to disk, unless it was prefetched and never hit (it is
+    // still on probation). kIndexed is cleared in both cases.
     const uint8_t kept = victim->on_probation() ? 0 : Entry::kInMain | Entry::kPreferred;
     victim->set_state(victim->state() & kept);
     out[count] = victim;

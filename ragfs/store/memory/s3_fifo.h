@@ -33,7 +33,7 @@ class S3Fifo {
   // Adds a new entry to the probation queue if it was prefetched, the main queue if it is a ghost, or the small queue.
   void insert(Entry* entry);
   // For defragmentation: `entry` is a copy of `old_entry` in another slab (slab_heap.h). It takes over the queue
-  // position and frequency.
+  // position, frequency and state bits.
   void replace(Entry* old_entry, Entry* entry) noexcept;
   // For an overwrite: `entry` joins the head of the queue of `old_entry` and takes over its frequency.
   void renew(Entry* old_entry, Entry* entry) noexcept;

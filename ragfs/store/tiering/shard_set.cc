@@ -131,7 +131,8 @@ void ShardSet::tick() {
   std::vector<std::shared_ptr<DiskShard>> shards = all();
   {
     const MutexLock lock(mutex_);
-    shards.insert(shards.end(), replaced_.begin(), replaced_.end());  // so that none is destroyed under the lock
+    // Replaced shards get a tick too. The copies also keep erase_if() from destroying a shard under the lock.
+    shards.insert(shards.end(), replaced_.begin(), replaced_.end());
     std::erase_if(replaced_, [](const auto& shard) { return shard->wait_released(Deadline::in_ms(0)); });
   }
   for (const auto& shard : shards) shard->tick();
