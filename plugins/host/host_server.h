@@ -51,7 +51,8 @@ class HostServer {
   // Invalidates the cached incarnation after a failed call, and again after the next successful call, because the
   // engine may have reconnected to another server in between.
   void record_outcome(bool failed);
-  // Returns the hash of the engine's incarnation. The cached value is refreshed every second and when invalidated.
+  // Returns the hash of the engine's incarnation. Every reply carries it, so that the client can detect that the engine
+  // may have lost writes. The cached value is refreshed every second and when invalidated.
   uint64_t incarnation();
 
   const HostServerConfig config_;

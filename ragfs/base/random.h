@@ -1,7 +1,7 @@
 // Unpredictable random numbers for identifiers, seeds and epochs.
 //
 // Each number costs a getrandom(2) call, so use a thread-local std::minstd_rand for jitter and sampling. Do not use
-// these for encryption keys: under a DeterministicScheduler they derive from its seed.
+// these for encryption keys: in a simulation (deterministic_scheduler.h) they derive from the scheduler's seed.
 // Thread safety: may be called from any thread.
 #pragma once
 

@@ -9,7 +9,8 @@
 namespace ragfs {
 namespace {
 
-// An exception loses the call's ResultFlags, so the error has every flag that this backend can set.
+// An exception loses the call's ResultFlags, so the error has every flag that this backend can set. A positive
+// late_apply_bound_ms means that a mutation of this backend can take effect after the call has returned.
 std::unexpected<Error> exception_error(const FileSystem& backend, std::string message) {
   const FileSystemTraits& traits = backend.traits();
   const ResultFlags flags{.aliased = traits.symlinks, .outcome_unknown = traits.late_apply_bound_ms > 0};

@@ -30,7 +30,7 @@ struct Admission {
 
 class Dispatcher {
  public:
-  // `local_only`: the server listens on a loopback address.
+  // `local_only`: the server listens on a loopback address. If it also has no tokens, Host must be a loopback host.
   Dispatcher(Services& services, TokenSet tokens, bool local_only);
 
   // Routes, authorizes and validates a request without its body.

@@ -23,7 +23,8 @@ class FileSource final : public BodySource {
   // request_timeout_ms.
   FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> length);
 
-  // Sends the version that `file` describes, not the one found by the first next().
+  // Sends the version that `file` describes, not the one found by the first next(). Call it before next(). If `file`
+  // includes the content (a small file; see etag.h), all parts come from that copy and the file is not read again.
   void pin(TaggedFile file);
 
   Result<Bytes> next() override;
@@ -40,7 +41,9 @@ class FileSource final : public BodySource {
   uint64_t offset_;
   std::optional<uint64_t> remaining_bytes_;
   std::optional<std::string> etag_;  // of the version that is being sent
-  const bool reads_whole_;        // also for a control backend, whose files may have different content at each read
+  // True if the file is read once into content_: either a range read would cost as much as reading the whole file, or
+  // the file belongs to a control backend and may have different content at each read.
+  const bool reads_whole_;
   std::optional<Bytes> content_;  // the whole file, if it is kept in memory
   bool pinned_content_ = false;   // content_ came from pin() and matches etag_, so no version check is needed
 };

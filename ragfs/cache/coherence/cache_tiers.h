@@ -43,7 +43,8 @@ class CacheTiers {
 
   // Stores an entry in the near cache, if there is one. Does nothing if other processes write the backend: such entries
   // are revalidated on every read, and CacheReader does not look for them in the near cache.
-  // The caller holds a fill registration or the mutation lock.
+  // The caller must be registered in FillRegistry or hold the mutation lock of the path. Otherwise the record that
+  // invalidates this entry could be dropped before the entry is stored (ARCHITECTURE.md, invariant 5).
   void put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
@@ -52,7 +53,8 @@ class CacheTiers {
   // Both tiers reject all calls from detach() until attach(). EpochState detaches them while the cache is bypassed, and
   // attaches them when an epoch begins. detach() takes no lock, so a forked child may call it.
   void detach() noexcept;
-  // `incarnation`: the provider's ID for the new epoch. GuardedProvider reports a response from any other incarnation.
+  // `incarnation`: the provider's ID for the new epoch. If a response comes from any other incarnation,
+  // GuardedProvider notifies CoherenceDomain (see watch_incarnation()).
   void attach(const std::string& incarnation);
 
  private:

@@ -84,6 +84,7 @@ std::string amz_date(int64_t unix_seconds) {
 
 std::string authorization(const Signable& request, const Credentials& credentials, std::string_view region,
                           std::string_view date) {
+  // The steps of Signature Version 4: the canonical request, the string to sign, the signing key, and the signature.
   Pairs headers = request.headers;
   std::ranges::sort(headers);
   std::string names;

@@ -11,6 +11,8 @@
 // A handoff transfers a lease to another thread or process without releasing its locks. The holder sends the receiver a
 // LockHandoff, built from describe(), and calls hand_off(). The lease is then "parked": locked, but not usable. The
 // receiver calls adopt() and gets a new lease with the same owner and locks. Only one adoption per handoff succeeds.
+// Old OpenViking versions skip hand_off(), and their LockHandoff has no lease_ref. Such a handoff may adopt a lease of
+// this process that is not parked. The original lease then stays usable beside the new one, and both must be released.
 //
 // An in-memory table excludes the other owners in this process. With a LeaseStore, a lock also needs a token: a value
 // in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
@@ -105,7 +107,8 @@ class LeaseManager {
   // Errors: lock_conflict; those of LeaseStore::acquire().
   Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
 
-  // Errors of the following: invalid_argument `owned lease capability does not match ref 'R'`.
+  // The methods that take an `ownership_ref` fail if it is wrong, or if the lease is unknown, parked or being released.
+  // Errors: invalid_argument `owned lease capability does not match ref 'R'`.
   Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
   // Releases the locks whose lock paths are listed. The lease keeps its other locks.
   Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
@@ -126,12 +129,13 @@ class LeaseManager {
   // Whether an exact lock of `path` would conflict. With `ignore_stale`, expired tokens do not count.
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
+  // Called at shutdown, for example by the Python client's close().
   void stop_renewal();
   LockReport report();
   // If true, acquiring a lock does I/O and must not run on an event loop.
   bool has_store() const { return store_ != nullptr; }
 
-  // A counter that every release increments, for callers that wait outside this class.
+  // A counter that every release increments, for callers that retry try_acquire() (python/async_locks.cc).
   uint64_t changes();
   // Waits for a release after `seen`, or the deadline, or wake().
   void wait_for_change(uint64_t seen, Deadline deadline);
@@ -149,8 +153,9 @@ class LeaseManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     bool parked = false;  // handed off and not yet adopted
-    // Prevents a second adoption of one handoff: adopt() rejects a lease with this flag unless it is parked. adopt()
-    // sets the flag on both the lease that it takes over and the lease that it creates.
+    // Prevents a second adoption of one handoff. `parked` alone cannot, because a handoff without a lease_ref may adopt
+    // a lease that is not parked. It is matched by owner and lock paths, which the original and the new lease share, so
+    // adopt() sets this flag on both. A lease with the flag can be adopted again only after hand_off() has parked it.
     bool adopted = false;
     // Whether its locks are in held_. False while the lease is parked and its tokens alone exclude other owners.
     // Another process may adopt and release a parked lease, and entries in held_ would then cause false conflicts.

@@ -3,7 +3,7 @@
 //
 // Each lock is a token (lock_token.h) in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is
 // not renewed within the expiry is stale, and any process may remove it. No method waits for a lock.
-// Exception: FileLeaseStore creates no token for a path that no other process can reach.
+// Exception: FileLeaseStore creates tokens only in shared mounts, whose backends other processes can reach.
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
@@ -24,7 +24,8 @@ class LeaseStore {
 
   virtual ~LeaseStore() = default;
 
-  // Called before acquire(): returns a conflict that is visible without creating a token.
+  // Called before acquire(): returns a conflict that is visible without creating a token. LeaseManager polls a busy
+  // lock with it, because for acquire() it must first add the locks to its table, where they block other threads.
   // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
   // locked path is currently a directory (lock_names.h). Errors: as acquire().
   virtual Result<std::optional<LockConflict>> probe(Requests& /*requests*/, const std::string& /*owner*/) {
@@ -59,7 +60,8 @@ class LeaseStore {
   virtual bool park(const Requests& requests, const std::string& owner) = 0;
   // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().
   virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
-  // Stops renewing parked tokens without removing them.
+  // Stops renewing parked tokens without removing them. Called when they are lost or another process has adopted them,
+  // and at shutdown, after which another process can still adopt them until they expire.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
   // missing or already adopted. Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the

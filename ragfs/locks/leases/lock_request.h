@@ -28,7 +28,7 @@ struct LockConflict {
 // Identifies a lease that its holder has handed off, so that another thread or process can take it over ("adopt" it).
 // Comes from the caller, so every field must be verified.
 struct LockHandoff {
-  std::string lease_ref;  // "" in handoffs of old OpenViking versions
+  std::string lease_ref;  // "" in handoffs of old OpenViking versions, which skip LeaseManager::hand_off()
   std::string owner_id;
   std::vector<std::string> lock_paths;
   // The paths that the lease claims to lock, without `lock_path`. Empty in handoffs of old OpenViking versions.

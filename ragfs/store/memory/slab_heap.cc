@@ -114,6 +114,7 @@ void SlabHeap::drop() noexcept {
 bool SlabHeap::charge(size_t bytes) noexcept {
   size_t seen = resident_.load(std::memory_order_relaxed);
   do {
+    // A charge of 0 (a reused span that needs no more pages) succeeds even if charge_external() exceeded the limit.
     if (bytes != 0 && seen + bytes > budget_ - budget_ / kHeadroomShare) return false;
   } while (!resident_.compare_exchange_weak(seen, seen + bytes, std::memory_order_relaxed));
   return true;
@@ -169,6 +170,7 @@ size_t SlabHeap::reclaim(size_t bytes) {
 
 void SlabHeap::trim() {
   const size_t empty = empty_resident_.load(std::memory_order_relaxed);
+  // Release down to half of the threshold, so that the next empty slab does not trigger another release.
   if (empty > budget_ / 16) reclaim(empty - budget_ / 32);
 }
 
@@ -259,6 +261,8 @@ void* SlabHeap::take_small(SizeClass& size_class) {
   if (number == kNone) return nullptr;
   Slab& info = slab(number);
   const auto cell_bytes = static_cast<int64_t>(size_class.cell_bytes);
+  // Only partly used slabs count as fragmented. Add all cells when a slab stops being empty; free_cell() subtracts them
+  // when it is empty again.
   if (info.used == 0) add_fragmented(size_class, cell_bytes * size_class.cells_per_slab);
   void* cell = info.free_cells;
   if (cell != nullptr) {
@@ -370,6 +374,8 @@ void SlabHeap::release_entry(BytesOwner* owner) noexcept {
 }
 
 void SlabHeap::detach(Entry* entry) noexcept {
+  // The index's reference keeps release_entry() from running before kDetached is set. A reader that takes its reference
+  // after this check is not counted, so detached_ may be too low.
   if (entry->refs() > 1) {
     detached_.fetch_add(entry->bytes(), std::memory_order_relaxed);
     entry->set_state(Entry::kDetached);

@@ -1,8 +1,8 @@
 // SecondTier: extends a MemoryTier with local disks. Evicted objects are written to disk, and memory misses are looked
 // up there.
 //
-// By default an evicted object is admitted to disk only if it was hit in memory, was put as `preferred`, or has been
-// evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
+// By default an evicted object is admitted to disk only if it was hit in memory, was put with PutOptions::preferred, or
+// has been evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
 // Objects with repeated disk hits are promoted back to memory. A disk failure causes misses, never errors.
 //
 // Every put and erase runs inside a ChangeGuard, which deletes the key from disk and invalidates copies in transit
@@ -84,7 +84,8 @@ class SecondTier final : public EvictionSink {
     uint64_t hash_;
   };
 
-  // Blocks all transfers between the tiers, including those already started. Held during a scan of all tiers.
+  // Blocks all transfers between the tiers, including those already started. Held during a scan of all tiers, which
+  // would otherwise miss an object that moves between them.
   class ScanGuard {
    public:
     explicit ScanGuard(SecondTier& tier) : changes_(tier.shared_->changes) { changes_.begin_all(); }
@@ -111,7 +112,8 @@ class SecondTier final : public EvictionSink {
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
   // Waits until all queues are empty. Returns false on timeout.
   bool flush(Deadline deadline);
-  // Writes the contents of memory to disk until the deadline, small objects first, and closes the directories.
+  // Writes the contents of memory to disk until the deadline, and closes the directories. Small objects go first, so
+  // that as many objects as possible are saved.
   void close(Deadline deadline);
 
   // One message per directory that is out of service.
