@@ -31,7 +31,8 @@ std::unexpected<ClientError> bad_config(const std::string& text) { return fail_w
 std::unexpected<ClientError> bad_cache(const std::string& text) { return bad_config("Invalid cache config: " + text); }
 std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
 
-// The error has no exception class, because the caller uses only its message. The message has the format of Rust.
+// The error has no exception class, because the caller uses only its message. The message matches upstream's,
+// which ends with the text of a Rust std::io::Error: "No such file or directory (os error 2)".
 ClientResult<std::string> read_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   if (!file) return fail_with("", fmt::format("{}: {} (os error {})", path, ::strerror(errno), errno));
@@ -128,6 +129,8 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
     dynamic.erase("library");
     options.config.cache.dynamic = {.library = library,
                                     .given_params = dynamic.dump(-1, ' ', false, Json::error_handler_t::replace)};
+    // A deleted value can reappear in this provider (dynamic_provider.h), so each invalidation record is kept until the
+    // value has expired. That requires a TTL. For Redis, parse_redis() reads the TTL from the provider's parameters.
     options.config.cache.default_ttl_seconds = kOpenVikingTtlSeconds;
   } else if (provider != "redis" && std::ranges::count(known_providers(), provider_name(provider)) == 0) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
@@ -162,6 +165,8 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "bypass_prefixes", options.bypass_prefixes)) {
     return bad_cache("bypass_prefixes must be an array of strings");
   }
+  // Each prefix applies twice. ClientMounts appends options.bypass_prefixes to every mount point, and the cache treats
+  // config.cache.bypass_prefixes as absolute paths.
   options.bypass_prefixes = normalize_bypass_prefixes(options.bypass_prefixes);
   options.config.cache.bypass_prefixes = options.bypass_prefixes;
   const bool uses_provider = options.cache_enabled || runtime_enabled;
@@ -354,9 +359,13 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
 ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
-  options.config.cache.enabled = options.cache_enabled;  // an input of load_overlay()
+  // load_overlay() returns the file's configuration, with OpenViking's values for the cache keys that the file omits
+  // (overlay.h has the rules). The result replaces options.config below. `enabled` tells load_overlay() whether
+  // OpenViking caches files; only then is OpenViking's provider the default for the file's cache section.
+  options.config.cache.enabled = options.cache_enabled;
   auto file_config = load_overlay(path, options.config.cache);
   if (!file_config) return bad_config(fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
+  // Config::places holds the location of each key and section that appears in the YAML file.
   const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
   options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
   // The ragfs command reads the same variable, so one file may configure both.
@@ -392,6 +401,7 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
 void warn_about_cache(Options& options) {
   const CacheConfig& cache = options.config.cache;
   const bool limited = cache.max_file_size_bytes != CacheConfig().max_file_size_bytes || !cache.bypass_prefixes.empty();
+  // If the YAML file has a cache section, the two values may come from that file instead of from OpenViking.
   if (limited && !options.cache_enabled && !options.config.places.contains("storage.agfs.cache")) {
     options.warnings.emplace_back(
         "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");

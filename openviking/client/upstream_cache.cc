@@ -24,6 +24,7 @@ Result<void> invalidate_upstream_entries(const CacheConfig& cache) {
   if constexpr (feature::kRedis.built) {
     const auto client = open_shared_redis_client(cache);
     if (!client) return std::unexpected(client.error());
+    // Repeat::yes allows a retry after a lost connection. Deleting the key twice is harmless.
     return drop_value((*client)->call({"DEL", key}, redis::Repeat::yes, Deadline::in_ms(kDeleteTimeoutMs)));
   }
   return feature::kRedis.missing();

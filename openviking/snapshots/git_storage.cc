@@ -11,6 +11,7 @@ std::string GitStorage::object_path(std::string_view oid) {
 ClientResult<std::optional<Oid>> GitStorage::parse_ref(std::string_view text, std::string_view where) {
   const std::string_view oid = text.substr(0, text.find_first_of(" \r\n"));
   if (oid.size() == kOidDigits && is_hex(oid)) return Oid(oid);
+  // The quoted text is truncated, because a damaged file can be of any length.
   return ref_store_error(
       fmt::format("backend error: invalid oid in ref file: \"{}\" in {}", oid.substr(0, 2 * kOidDigits), where));
 }
@@ -25,6 +26,7 @@ std::unexpected<ClientError> GitStorage::ref_store_error(std::string_view text) 
 
 std::unexpected<ClientError> GitStorage::ref_moved(const std::string& ref, const std::optional<Oid>& expected,
                                                    const std::optional<Oid>& actual) {
+  // "None" stands for a ref that does not exist.
   return fail_with("GitConcurrentCommitError",
                    fmt::format("concurrent commit: ref {} changed during commit (expected {}, actual {})", ref,
                                expected.value_or("None"), actual.value_or("None")));

@@ -47,7 +47,8 @@ class SystemFiles final : public PosixFiles {
     return or_negated_errno(::copy_file_range(fd_in, offset_in, fd_out, nullptr, size_bytes, 0));
   }
 
-  // glibc's fstat() resolves an empty path, which accounts for a third of the cost of the stat in an uncached read.
+  // Makes the system call directly. glibc implements fstat() as fstatat(fd, "", AT_EMPTY_PATH), and the kernel's
+  // handling of that empty path accounts for a third of the cost of the stat in an uncached read.
   int fstat(int fd, struct stat* out) override {
     return or_negated_errno(static_cast<int>(::syscall(SYS_fstat, fd, out)));
   }

@@ -15,7 +15,8 @@ namespace ragfs {
 
 class TreeWalker {
  public:
-  // `has_memory_tier`: entries can be found in this process's memory, without blocking.
+  // `has_memory_tier`: entries can be found in this process's memory, without blocking. grep_without_filling() uses
+  // cached files only if it is true.
   TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
              const CachedMountConfig& config, bool has_memory_tier);
 
@@ -28,6 +29,7 @@ class TreeWalker {
                     const GrepSink& sink);
 
  private:
+  // Supplies the directory listings of one walk, and fetches them in batches from a remote backend.
   class ListingSource;
 
   // grep() without cached_grep_: may use files that are already in memory, but does not add files to the cache.

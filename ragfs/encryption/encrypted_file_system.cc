@@ -70,6 +70,7 @@ Context bypassing_cache(const Context& ctx) {
 
 // Protects the guard file. Without it, the storage could be mounted and written without encryption. With other
 // contents, the storage could not be mounted at all.
+// Writes to the file need no check: they store sealed content, and check_storage() accepts any that it can decrypt.
 Result<void> check_not_guard(PathView path) {
   if (path.text() != guard_path().text()) return {};
   return fail(ErrorCode::invalid_operation,
@@ -103,6 +104,8 @@ Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shar
   return fs;
 }
 
+// An existing guard file must be sealed with this root key. If there is none, up to kMaxProbedFiles files are checked
+// for plaintext, and the guard file is then created.
 Result<void> EncryptedFileSystem::check_storage() {
   const Context ctx;
   const Result<Bytes> guard = inner_->read(ctx, guard_path(), 0, 0);
@@ -268,6 +271,7 @@ Result<FileContent> EncryptedFileSystem::read_file(const Context& ctx, PathView 
 Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path, std::string_view data,
                                                uint64_t offset, WriteFlag flag) {
   if (is_internal_name(path.name())) return inner_->write(ctx, path, data, offset, flag);
+  // `none` (a write at `offset`) and `append` change part of an existing file. All other flags write the whole file.
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
     const Result<std::string> sealed = seal(path, data);
     if (!sealed) return std::unexpected(sealed.error());
@@ -426,10 +430,12 @@ Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView
 FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
   if (uses_same_key(from, to)) return inner_->rename(ctx, from, to);
+  // The accounts differ, or a name is internal. A file must be rewritten unless it is unencrypted under both names.
   const Result<FileInfo> info = inner_->stat(ctx, from);
   if (!info) return std::unexpected(info.error());
   const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
   if (!info->is_dir()) return both_plain ? inner_->rename(ctx, from, to) : move_by_rewriting(ctx, from, to);
+  // The files in a directory are not re-encrypted, so only an empty directory can move to another account.
   if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to);
   const auto entries = inner_->read_dir(ctx, from);
   if (!entries) return std::unexpected(entries.error());
@@ -500,6 +506,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
   };
   DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
   std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
+  // Only storage with recursive_listing needs the stat. For other storage, the placeholder error skips the next block.
   const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
   if (info && info->is_dir()) {
     // Remote storage: fetch all listings with a few requests, and prefetch the files in batches.

@@ -217,7 +217,8 @@ Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std:
 Result<std::string> ProcessCache::state_directory(const Config& config, const std::vector<BackendUse>& backends,
                                                   std::vector<std::string>& warnings) const {
   const bool outlives = with_cache_ && !off_ && provider_->capabilities().outlives_process;
-  // Without configured mounts, they are added later, and any of them may be reachable by other processes.
+  // `reachable`: other processes can access one of the backends. This is assumed if no mounts are configured, because
+  // they are then added later.
   const bool reachable =
       config.mounts.empty() || std::ranges::any_of(backends, [](const BackendUse& use) { return !use.process_local; });
   const std::string& configured = config.cache.state_dir;
@@ -253,8 +254,8 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   RecoveryConfig recovery;
   recovery.name_space = name_space_;
   recovery.state_dir = *std::move(directory);
-  // Writer locks are byte-range locks on existing directories (identity_locks.h). "/" is common to processes that have
-  // different state directories, and needs no write permission.
+  // A writer lock consists of fcntl byte-range locks on directories, one of which is lock_dir (identity_lock.h). With
+  // "/", processes exclude each other even if their state directories differ. Locking it needs no write permission.
   recovery.lock_dir = "/";
   recovery.off = !with_cache_ || off_;
   recovery.persistent_entries = provider_->capabilities().outlives_process;
@@ -277,7 +278,8 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   DomainStart start = recovery_->start(*reachable);  // resumes the previous epoch or begins a new one
   start.near = std::move(near);
   // Resume only the backends that are locked now. Other processes could change the others before they are mounted,
-  // which would make the previous run's entries stale.
+  // which would make the previous run's entries stale. A backend that is removed from this list gets a new salt, so its
+  // old entries are revalidated (IdentitySalt in domain_state.h).
   if (start.resumed) {
     std::erase_if(start.resumed->identities,
                   [&](const IdentitySalt& saved) { return !locked.contains(saved.identity_hash); });

@@ -80,6 +80,8 @@ class ProcessCache {
  private:
   Result<void> open(const Config& config, const std::vector<BackendUse>& backends, std::vector<std::string>& warnings);
   // Sets provider_. Returns false if the provider is not reachable yet.
+  // If the cache is disabled, or the provider cannot be created in bypass mode, installs a DisabledProvider and returns
+  // true.
   Result<bool> start_provider(const Config& config, std::vector<std::string>& warnings);
   // Creates the state directory and returns its path, or "" if none is needed or the default is not usable.
   Result<std::string> state_directory(const Config& config, const std::vector<BackendUse>& backends,

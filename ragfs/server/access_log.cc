@@ -20,7 +20,7 @@ void AccessLog::add(const AccessEntry& entry) {
   Json json;
   json["time"] = rfc3339(Clock::system().wall_ns());
   json["remote"] = entry.remote;
-  if (entry.caller != 0) json["token"] = entry.caller;
+  if (entry.caller != 0) json["token"] = entry.caller;  // the token's number, never the secret
   if (!entry.account.empty()) json["account"] = entry.account;
   json["method"] = entry.method;
   json["route"] = entry.route;
@@ -28,7 +28,7 @@ void AccessLog::add(const AccessEntry& entry) {
   json["status"] = entry.status;
   json["bytes_in"] = entry.bytes_in;
   json["bytes_out"] = entry.bytes_out;
-  json["ms"] = static_cast<double>(entry.duration_ns / 1000) / 1000.0;
+  json["ms"] = static_cast<double>(entry.duration_ns / 1000) / 1000.0;  // truncated to three decimals
   if (!entry.complete) json["complete"] = false;
   writer_->write(LogLevel::info, dump(json));
 }

@@ -18,7 +18,7 @@ namespace ragfs::server {
 struct AccessEntry {
   std::string remote;
   std::string account;
-  size_t caller = 0;  // Caller::id; 0 = no token
+  size_t caller = 0;  // Caller::id: position of the client's token, from 1; 0 = no token
   std::string method;
   std::string route;  // path of the URL
   std::string path;   // path in the file system

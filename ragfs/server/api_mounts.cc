@@ -37,7 +37,7 @@ Result<std::string> config_value(const std::string& key, const Json& value) {
         ErrorCode::invalid_argument,
         fmt::format("config.{} must be a string, number, boolean, array of strings, or object of scalars", key));
   }
-  return dump(value);
+  return dump(value);  // JSON text is also valid YAML
 }
 
 // Converts the request to YAML and parses that, so that it is validated like a configuration file.
@@ -54,6 +54,7 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
     text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
   }
   auto parsed = parse_config(text, "mount");
+  // The parser's message describes the client's own request, so it need not be redacted.
   if (!parsed) return fail_client_safe(parsed.error().code, parsed.error().message);
   if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config must describe exactly one mount");
   return std::move(parsed->mounts.front());
@@ -61,6 +62,7 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
 
 // True if the mount accesses local files or can send local secrets to a server. S3 keys and database passwords come
 // from this machine's environment, files and cache configuration.
+// A default SqlSection is an in-memory SQLite database; any other SQL setting counts as access to the host.
 bool uses_host_resources(const MountConfig& mount) {
   return mount.type == "localfs" || mount.type == "s3fs" || mount.sql != SqlSection() || mount.queue.in_redis ||
          !mount.queue.db_path.empty();

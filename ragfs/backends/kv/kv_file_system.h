@@ -68,7 +68,9 @@ class KvFileSystem final : public FileSystem {
   Values::const_iterator first_below(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
   // Errors: not_found; is_a_directory if the path has children but no value.
   Result<Values::iterator> find(PathView path) RAGFS_REQUIRES_SHARED(lock_);
+  // Creates or replaces the value and updates used_bytes_. Errors: full; is_a_directory for the root.
   Result<Values::iterator> put(PathView path, Bytes bytes) RAGFS_REQUIRES(lock_);
+  // Removes one key, but not the keys below it, and updates used_bytes_.
   void erase(Values::const_iterator it) RAGFS_REQUIRES(lock_);
 
   const KvConfig config_;

@@ -56,6 +56,7 @@ std::string encode_last_writer(const LastWriterRecord& record) {
   body.number(record.location);
   body.number(record.written_at_ns);
   body.text(record.writer);
+  // Adds a header with a checksum; nothing is encrypted.
   return seal_record(kLastWriterMagic, kLastWriterVersion, std::move(body).take());
 }
 

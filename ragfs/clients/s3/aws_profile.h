@@ -14,7 +14,7 @@
 
 namespace ragfs::s3 {
 
-// Where credentials come from.
+// Where credentials come from. The comments on `url` and the later fields name the kinds that use the field.
 struct CredentialOrigin {
   enum class Kind : uint8_t {
     keys,               // AwsProfile::credentials, which are empty if nothing is configured
@@ -45,6 +45,7 @@ struct AwsProfile {
   std::string http_proxy;  // HTTP_PROXY, the only proxy variable that botocore reads and libcurl does not
 };
 
+// Looks up an environment variable like getenv(): returns its value, or nullptr if it is not set.
 using Environment = std::function<const char*(const char*)>;
 
 // An empty `profile` selects $AWS_PROFILE, or else "default". Errors: config if a named profile does not exist, unless

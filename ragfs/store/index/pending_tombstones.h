@@ -2,6 +2,7 @@
 //
 // A record enters the index only after its bucket has been written (BucketWriter) or read at start-up (DiskRecovery).
 // A delete before that finds nothing to remove, and the later insertion would restore the deleted value.
+// As in the DiskIndex, a record is identified by the hash of its key and by its generation.
 //
 // Both classes therefore open a Window before they decide which records are live. Deletes of the window's hashes are
 // then remembered until all windows are closed. add() and insert_if_live() take the same lock, so a delete either finds
@@ -10,7 +11,8 @@
 // Deletes from before the window opened are handled separately. The writer skips records that are no longer in the
 // OffloadQueue. Recovery passes the logged tombstones of earlier runs to add().
 //
-// If more than kMaxEntries hashes are deleted, every record counts as deleted until all windows are closed.
+// If more than kMaxEntries hashes are deleted, every record counts as deleted until all windows are closed. This
+// bounds the memory. It is safe, because rejecting a live record only causes a cache miss.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
