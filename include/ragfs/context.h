@@ -55,7 +55,7 @@ struct Context {
   Deadline deadline;
   // Read from the backend even if the object is cached. The result may still be stored in the cache.
   bool bypass_cache = false;
-  // Mutate without taking the user-visible path lock. The cache's mutation lock is still taken.
+  // Mutate without taking the user-visible path lock. The cache still orders conflicting mutations internally.
   bool disable_auto_pathlock = false;
 
   // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.

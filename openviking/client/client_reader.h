@@ -18,7 +18,7 @@ namespace ragfs::openviking {
 enum class SortBy : uint8_t { none, name, mtime };
 
 struct ListOptions {
-  uint64_t offset = 0;
+  uint64_t offset = 0;  // number of entries to skip, after sorting
   std::optional<uint64_t> limit;
   SortBy sort_by = SortBy::none;
   bool descending = false;
@@ -26,7 +26,7 @@ struct ListOptions {
 
 struct TreeQuery {
   TreeOptions options;
-  uint64_t offset = 0;
+  uint64_t offset = 0;  // number of entries to skip, after sorting and filtering; options.node_limit applies last
   SortBy sort_by = SortBy::none;
   bool descending = false;
   bool directories_only = false;
@@ -37,6 +37,7 @@ class ClientReader {
   explicit ClientReader(const Instance& instance) : instance_(instance), table_(instance.table()), resolver_(table_) {}
 
   // The try_ methods are served only from this process's memory and never block, so the caller may hold the GIL.
+  // If one returns nullopt or false, the caller must use the blocking method, which also reports any error.
   std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
   // Passes the entries of tree() to `sink`. If try_tree() returns false, `sink` was not called.
@@ -54,6 +55,7 @@ class ClientReader {
   // One result per path, the same as from read() or stat().
   std::vector<ClientResult<Bytes>> read_many(const Context& ctx, std::span<const std::string> paths);
   std::vector<ClientResult<FileInfo>> stat_many(const Context& ctx, std::span<const std::string> paths);
+  // Lists a directory together with the abstracts of its subdirectories (agent_listing.h).
   ClientResult<std::vector<AgentEntry>> list_with_abstracts(const Context& ctx, std::string_view path,
                                                             const AgentListingOptions& options);
 

@@ -1,5 +1,5 @@
 // Formats configuration values as text, for `ragfs config show`, for docs/config.md, and for comparing configurations
-// field by field.
+// field by field. A Field describes one configuration key, and a Section a group of keys (field.h).
 // Thread safety: pure functions.
 #pragma once
 

@@ -69,7 +69,7 @@ class UnusedKeyRules {
     }
     if (cache_is_on()) return;
     // These keys still have an effect. A process without a cache also takes the writer lock and updates the last-writer
-    // record, so that other processes and later runs do not serve stale entries.
+    // record, so that other processes and later runs do not serve stale entries. An empty element matches no key.
     const std::vector<std::string_view> used = {"enabled",
                                                 "namespace",
                                                 "state_dir",
@@ -86,6 +86,7 @@ class UnusedKeyRules {
 
   void add_cache_rules() {
     const CacheConfig& cache = config_.cache;
+    // The default is not 0, so `near_cache_bytes: 0` counts as changed. Turning the near cache off is never an error.
     const bool near_cache = cache.near_cache_bytes != 0;
     unused_if(near_cache && cache.provider == "embedded", {"near_cache_bytes"},
               "with provider embedded; use embedded.dram_bytes");

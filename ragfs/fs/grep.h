@@ -2,7 +2,7 @@
 //
 // GrepStyle::everything() searches every file. GrepStyle::local(), which localfs uses, behaves like ripgrep: it skips
 // hidden, ignored and binary files, and decodes UTF-16 that has a byte order mark. Matches go to a sink as they are
-// found. Files are searched in the order of their path components.
+// found. The search is depth-first, and visits each directory's entries in the bytewise order of their names.
 // Thread safety: no shared state.
 #pragma once
 

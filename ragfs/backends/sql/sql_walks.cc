@@ -15,9 +15,11 @@ class ListingPrefetcher {
  public:
   ListingPrefetcher(SqlFileSystem& fs, const Context& ctx) : fs_(fs), ctx_(ctx) {}
 
+  // The result refers to this object, which must outlive the walk.
   DirectorySource source() {
     return {[this](PathView dir) { return list(dir); },
-            // The walk is depth-first, so the directories announced last are visited first.
+            // DirectorySource::upcoming: the walk reports the directories that it will list soon. It is depth-first, so
+            // it visits those of the latest call first.
             [this](std::span<const Path> dirs) { upcoming_.insert(upcoming_.end(), dirs.rbegin(), dirs.rend()); }};
   }
 

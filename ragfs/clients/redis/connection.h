@@ -23,7 +23,9 @@ struct ClientContext {
   RedisConfig config;
   std::shared_ptr<const TlsContext> tls;  // nullptr if no endpoint uses TLS
   RedisStats stats;
-  std::atomic<bool> behind_proxy{false};  // ServerIdentity::is_proxy of the latest connection to a primary
+  // Whether the latest connection to a primary reached a proxy, which hides restarts and failovers of the server.
+  // See ServerIdentity::is_proxy and CacheProvider::is_behind_proxy().
+  std::atomic<bool> behind_proxy{false};
 };
 
 struct Connection {

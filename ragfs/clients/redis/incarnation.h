@@ -1,8 +1,8 @@
 // Incarnation: an opaque ID for the set of primaries that hold the cached objects.
 //
 // The ID changes whenever acknowledged writes may have been lost: when a server reports a different ServerIdentity
-// (after a restart or failover), or when a cluster slot gets a new owner without an orderly migration. The cache must
-// then discard its entries.
+// (after a restart or failover), or when a cluster slot gets a new owner other than by a migration, in which the old
+// owner transfers the keys. The cache must then discard its entries.
 // Thread-safety: all methods may be called from any thread. Listeners are called without a lock held.
 #pragma once
 

@@ -14,7 +14,7 @@ namespace ragfs {
 struct LockRequest {
   std::string path;
   bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
-  std::string lock_path;     // name of the lock file; "" for the lock of one mutation, whose file is chosen on demand
+  std::string lock_path;     // name of a lease's lock file; "" for an automatic lock (file_lease_store.h)
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
 

@@ -32,6 +32,7 @@ ErrorCode code_of(int32_t status) {
   }
 }
 
+// Does not check the maximum length, because a CacheKey cannot exceed it.
 bool is_key(std::string_view text) {
   return !text.empty() && std::ranges::all_of(text, [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == ':' || c == '_' ||
@@ -68,6 +69,7 @@ struct EngineProvider::Batch {
     tags[index] = make_tag(kind, keys[index], value.header, value.payload);
     items[index].parts = {tags[index], value.header, value.payload};
     items[index].ttl_ms = options.expires() ? options.ttl_ms : 0;
+    // A prefetched object has not been read yet, so it must not outlast objects that have.
     items[index].preferred = options.preferred && !options.prefetched;
   }
 };

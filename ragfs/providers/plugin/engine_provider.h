@@ -1,5 +1,6 @@
 // EngineProvider: a cache provider for engines that need their own SDK: Mooncake, openYuanrong, or any plugin that
-// implements include/ragfs/ragfs_engine_v1.h.
+// implements include/ragfs/ragfs_engine_v1.h. It calls the engine through a Channel, which runs the plugin in a host
+// process or in this process.
 //
 // - Every value has an integrity tag (value_tag.h), because in some engines a get during a put can return a mixture of
 //   the old and the new value. A value with an invalid tag is read once more, then reported as a miss.

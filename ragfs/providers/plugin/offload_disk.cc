@@ -187,6 +187,7 @@ void OffloadDisk::probe_space() {
     const MutexLock lock(mutex_);
     next_call_ = Deadline::in_ms(kSpaceProbeIntervalMs);
     full_probes_ = !reply && reply.error().code == ErrorCode::full ? full_probes_ + 1 : 0;
+    // attach() restarts the host itself.
     if (full_probes_ < kFullProbesBeforeRestart || queued_until_.expired() || attaching_) return;
     queued_until_ = Deadline::in_ms(0);
   }
@@ -263,6 +264,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
     if (!restarted && state_ == State::serving) {
       take_out_of_service(State::absent, restarted.error().message, Deadline::in_ms(0));
     }
+    // Even after a successful restart, the new monitor may already have fenced the disk.
     if (state_ != State::serving) {
       const bool timed_out = !restarted && restarted.error().code == ErrorCode::timeout;
       return fail(timed_out ? ErrorCode::timeout : ErrorCode::unavailable,

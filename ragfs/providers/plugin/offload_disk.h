@@ -71,7 +71,8 @@ class OffloadDisk {
   using State = ProviderDisk::State;
   enum class Task : uint8_t { unmount, probe_space, exit };
 
-  // Starts a monitor and waits for its first probe. Errors: those of DiskMonitor::wait_until_open().
+  // Starts a monitor and waits for its first probe. With `attach`, the monitor also deletes Mooncake's old bucket files
+  // and the file DRAIN. Errors: those of DiskMonitor::wait_until_open().
   Result<std::shared_ptr<DiskMonitor>> open_monitor(bool attach, Deadline deadline);
   Result<void> begin_attach();
   // Updates the state until there is a call to make to the host.

@@ -5,8 +5,9 @@
 // forcibly shut down and fails all I/O.
 //
 // A probe writes a file, syncs it, reads it back (with O_DIRECT where supported) and compares the bytes. It becomes due
-// after several consecutive bad reads, or after a bucket write failed with EIO or similar (ErrnoClass::check). A bad
-// read alone never fences the directory.
+// after several consecutive bad reads, or after a bucket write failed with EIO or similar (ErrnoClass::check). A read
+// is bad if it fails with such an errno, is too short, or returns an invalid disk record. A bad read alone never fences
+// the directory.
 //
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once
@@ -32,8 +33,7 @@ class DiskProber {
              DiskCounters& counters, const BucketSet& buckets)
       : config_(config), log_(log), io_(io), fence_(fence), status_(status), counters_(counters), buckets_(buckets) {}
 
-  // A read is bad if it fails with an errno that may indicate a disk failure (ErrnoClass::check), is too short, or
-  // returns an invalid disk record.
+  // Resets the count of consecutive bad reads, unless a probe is already due.
   void record_good_read();
   // These two return true if a probe is due. The caller then wakes the thread that calls probe_if_due().
   [[nodiscard]] bool record_bad_read();

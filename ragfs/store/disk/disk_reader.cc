@@ -49,7 +49,7 @@ DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatu
       prober_(prober),
       reclaimer_(reclaimer),
       progress_(clock_, config.read_threads),
-      // io_uring bypasses PosixFiles, so it is used only if PosixFiles passes its calls straight to the kernel.
+      // io_uring bypasses the system call wrappers of `io`, so it is not used if a test has replaced them.
       rings_(config.io_uring && io.is_kernel() ? RingPool::open(config.read_threads) : nullptr),
       pool_(config.read_threads, config.read_queue) {}
 
@@ -64,7 +64,7 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   const std::optional<DiskIndexEntry> entry = index_.find(hash);
   if (!entry) return miss(DiskCounter::misses);
   if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
-  std::shared_ptr<OwnedFd> fd;
+  std::shared_ptr<OwnedFd> fd;  // find() sets it only if the data file is already open
   std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
   // The bucket was evicted, which deletes its meta file. A restart cannot recover the record, so a later erase needs no
   // tombstone and the index entry can be dropped.
@@ -79,6 +79,7 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
     return miss(DiskCounter::misses);
   }
   if (fd != nullptr && !buckets_.direct()) {
+    // Try the page cache first. Only direct I/O needs a block-aligned buffer.
     Request cached(*entry, std::move(bucket), alignof(std::max_align_t));
     cached.result = io_.read_cached(fd->get(), cached.buffer.data(), cached.bytes(), cached.start);
     if (cached.result >= 0) return validate(cached, key);
