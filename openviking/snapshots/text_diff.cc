@@ -19,7 +19,7 @@ namespace {
 
 constexpr size_t kContextLines = 3;
 constexpr size_t kMaxLinesPerComparison = 4'096;  // of both texts together; about 20 ms in the worst case
-constexpr uint64_t kMaxDiffTimeoutMs = 1'000'000'000;
+constexpr uint64_t kMaxDiffTimeoutMs = 1'000'000'000;  // keeps the deadline in nanoseconds from overflowing
 
 using Lines = std::vector<std::string_view>;  // each with its terminator
 
@@ -62,11 +62,13 @@ class LineComparison {
       Region region = pending.back();
       pending.pop_back();
       const bool expired = deadline_.expired() || is_interrupted();
+      // Trimming shrinks a region that is about to be split or reported as replaced. libgit2 gets a small one whole.
       if (expired || !is_small(region)) trim_common_lines(region);
       if (expired || region.before.size() == 0 || region.after.size() == 0) {
         add_change(region);
       } else if (!is_small(region)) {
         const auto [in_before, in_after] = split_point(region);
+        // `pending` is a stack. The earlier part is pushed last, so that the changes are found in order.
         pending.push_back({{in_before, region.before.end}, {in_after, region.after.end}});
         pending.push_back({{region.before.begin, in_before}, {region.after.begin, in_after}});
       } else if (auto compared = compare(region); !compared) {

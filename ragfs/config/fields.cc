@@ -1,3 +1,6 @@
+// Each Section is written as {description, fields, rejected keys}. A rejected key is unsupported and has its own error
+// message. section() describes a nested struct. group() adds a level to the file only: its keys are members of the
+// enclosing struct.
 #include "ragfs/config/fields.h"
 
 #include "ragfs/config.h"

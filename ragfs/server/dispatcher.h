@@ -20,12 +20,12 @@ struct Admission {
   std::optional<HttpResponse> rejection;  // if set, send this response and do not run the handler
   const Route* route = nullptr;
   std::vector<std::string> captures;  // values of the {...} placeholders in the route's path
-  Target target;
+  Target target;  // the path and the query parameters of the request's URL
   Caller caller;
   const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected
   // Set by the connection when the request is queued for a worker.
   Deadline deadline;
-  const std::atomic<bool>* cancelled = nullptr;
+  const std::atomic<bool>* cancelled = nullptr;  // becomes true when the connection closes
 };
 
 class Dispatcher {
@@ -43,6 +43,7 @@ class Dispatcher {
   const Router& router() const { return router_; }
 
  private:
+  // Builds the handler's argument, including a Context with the caller's account, root and deadline.
   Call make_call(const Admission& admission, HttpRequest& request) const;
   // check_origin() and authorize() return the rejection, or nothing if the request may proceed.
   std::optional<HttpResponse> check_origin(const HttpRequest& request) const;

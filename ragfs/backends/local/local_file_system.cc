@@ -185,7 +185,8 @@ Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path
     OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
     if (auto small = try_read_small(path, file)) return *std::move(small);
     for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
-      // The first attempt takes no lock. Retries block in-place rewrites.
+      // The first attempt takes no lock, because has_changed() detects a concurrent change. A retry holds the file's
+      // RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites() refreshes `file.status`.
       const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
       if (!lock) return std::unexpected(lock.error());
       auto data = read_range(path, file.fd.get(), 0, static_cast<uint64_t>(file.status.st_size));

@@ -148,6 +148,7 @@ class LocalFileSystem final : public FileSystem {
   std::vector<Result<WriteResult>> commit_many(TrackedCall& call, size_t count, const StageItem& stage_item);
 
   // --- local_writes.cc: changes in place ---
+  // Returns the configured durability, or Durability::none for a lock file.
   Durability durability_of(PathView path) const;
   // These two do nothing unless the durability of `path` is `sync`. Errors: io, full.
   Result<void> sync_change(PathView path, int fd);
@@ -171,6 +172,7 @@ class LocalFileSystem final : public FileSystem {
   // Locks the file against other compare_and_* calls. Returns nullopt if it is missing or differs from `expected`.
   Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
+  // --- local_trees.cc: directory operations ---
   // ensure_parent_dirs() and remove(), leaving the sync to the caller.
   Result<void> make_parents(TrackedCall& call, PathView path, uint32_t mode, DirectorySyncs& directories);
   Result<NamedEntry> remove_entry(TrackedCall& call, PathView path);

@@ -1,4 +1,9 @@
 // Directory operations of localfs: creating parents, removing, renaming and copying.
+//
+// The methods are declared and documented in local_file_system.h. They use these helpers:
+// - track_flags() (fs/tracked_call.h) runs an operation and adds the flags collected in its TrackedCall to the result.
+// - A NamedEntry (local_paths.h) is an open parent directory and a name in it: the arguments of the *at() system calls.
+// - DirectorySyncs (syncer.h) collects the changed directories, and flush() syncs each of them once.
 #include <fcntl.h>
 #include <fmt/format.h>
 
@@ -100,6 +105,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
         break;
       }
       result = make_directory(*entry, mode);
+      // Sync the parent also after EEXIST: a concurrent call may have created the directory and not synced it yet.
       if (config_.durability == Durability::sync) directories.add(entry->dir_fd);
       // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
       if (result < 0 && result != -EEXIST && result != -ENOENT) return fail_errno(result, missing.back());
@@ -243,6 +249,7 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
+    // An ancestor of the source cannot be replaced, because it still contains the source.
     if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
     auto new_entry = paths_.open_parent(call, to);
     if (!new_entry) return std::unexpected(std::move(new_entry.error()));
@@ -295,6 +302,7 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
   }
   // The source's contents may not be on disk yet. If it replaces a file, sync it first: otherwise a power cut could
   // lose both the old and the new contents. A rename to a new name destroys no data and skips this sync.
+  // The two durabilities differ only if one name is that of a lock file, which needs no sync. The stricter one applies.
   const Durability durability = std::max(durability_of(from), durability_of(to));
   if (durability != Durability::none && S_ISREG(source.st_mode)) {
     const int found = stat_entry(files_, new_entry, target);
@@ -373,7 +381,9 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
       if (!content) return std::unexpected(content.error());
       return stage(call, to, std::move(staged.target), content->data.view());
     }
-    // The first attempt takes no lock. Retries block in-place rewrites of the source.
+    // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
+    // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()
+    // also refreshes `source->status`, which provides the size to copy and the state that has_changed() compares with.
     const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, from, *source);
     if (!lock) return std::unexpected(lock.error());
     staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
@@ -383,6 +393,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     const Result<bool> changed = has_changed(from, *source);
     if (!changed) return std::unexpected(changed.error());
     if (copied < 0 || *changed) continue;  // the source shrank (ENODATA) or changed during the copy
+    // The mtime that the kernel sets is too coarse to give every copy a different version.
     if (const int mtime_result = update_mtime((*temp)->fd()); mtime_result < 0) return fail_errno(mtime_result, to);
     staged.temp = std::move(*temp);
     return staged;

@@ -1,4 +1,5 @@
 // Mutations of localfs that affect a single entry: create, in-place writes, chmod, sync and compare-and-swap.
+// The methods are declared and documented in local_file_system.h.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>

@@ -14,7 +14,8 @@ constexpr size_t kWarmBatchSize = 256;
 }  // namespace
 
 std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const {
-  // Hot keys are relative to the identity's root. Convert `path` to that form, and the results back to mount paths.
+  // Hot keys are relative to the identity's root. MountPath::at holds `path` in that form. The results are converted
+  // back to mount paths, which always succeeds because they are at or below `path`.
   std::vector<HotKey> keys = mount_.identity()->hot.top(MountPath(mount_, path).at.path, max_keys);
   for (HotKey& key : keys) {
     if (const std::optional<PathView> at = mount_.to_mount_path(key.path)) key.path = std::string(at->text());
@@ -36,6 +37,7 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   std::vector<LookupKey> keys;
   for (const HotKey& key : batch) {
     const PathView path = PathView::from_normal(key.path);
+    // Skip paths that may not be cached now, for example because they match a bypass rule.
     if (mount_.serves(path)) keys.push_back({&targets.emplace_back(mount_, path).at, key.kind});
   }
   std::vector<LookupResult> found = reader_.lookup_many(keys, ctx.deadline, NearCopy::yes);

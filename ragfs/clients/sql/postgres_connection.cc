@@ -192,6 +192,7 @@ Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, De
   Reply last;
   for (;;) {
     while (PQisBusy(connection_.get())) {
+      // The connection is non-blocking, so part of the query may still be buffered. PQflush() then returns 1.
       const int unsent = PQflush(connection_.get());
       if (unsent < 0) return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
       if (!PQisBusy(connection_.get())) break;  // PQflush() also reads
@@ -243,7 +244,7 @@ Result<void> PostgresConnection::script(std::string_view statements, Deadline de
   return drop_value(await_result(sent == 1, deadline));
 }
 
-// The statements of one message share a transaction, so SET LOCAL may precede the BEGIN.
+// `statements` contains the BEGIN. The statements of one message share a transaction, so SET LOCAL may precede it.
 Result<void> PostgresConnection::begin(std::string_view statements, Deadline deadline) {
   // Changes only the value `off`, so that other settings such as `remote_apply` stay in effect.
   constexpr std::string_view kSyncCommit =

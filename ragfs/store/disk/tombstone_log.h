@@ -49,14 +49,17 @@ class TombstoneLog {
   // Waits for pending tombstones, stops the thread and syncs. Returns true if all tombstones are durable.
   bool close(Deadline deadline);
 
+  // The numbers of tombstones in the file, of tombstones not yet written, and of failed writes and dropped tombstones.
   uint64_t records() const { return records_.load(std::memory_order_relaxed); }
   uint64_t pending() const;
   uint64_t failures() const { return failures_.load(std::memory_order_relaxed); }
 
  private:
   void run();
+  // Returns false if the write failed; run() then retries the whole batch.
   bool write_batch(const std::vector<Tombstone>& batch);
   void compact(uint64_t oldest_generation);
+  // Atomically replaces the log with one that contains `kept`, and reopens it. Returns 0 or a negated errno.
   int rewrite_file(const std::vector<Tombstone>& kept);
 
   DiskIo& io_;
