@@ -25,7 +25,9 @@
 
 namespace ragfs {
 
-// The properties of a backend that determine how it is locked against other processes.
+// The properties of a backend that determine its writer lock (cache/recovery/identity_lock.h). The lock also conflicts
+// with locks on the `enclosing` identities, because those contain the same files. It consists of fcntl locks on
+// directories: those in `directories`, and some that are common to all backends.
 struct BackendUse {
   std::string identity;                         // empty if the backend has none
   std::vector<uint64_t> enclosing;              // identity hashes of its parent directories or shorter S3 prefixes
@@ -56,7 +58,15 @@ class ProcessCache {
     std::string lock_conflict;  // if another process holds the lock exclusively: a message that names that process
     std::string lock_problem;   // why the lock may not exclude other writers; empty if it is reliable
   };
-  // Takes the writer lock of `backend`, and keeps it until the cache closes.
+  // Decides how a mount may use the cache. Takes the writer lock of `backend` if needed, and keeps it until the cache
+  // closes. The first case that applies determines the result:
+  // - `cached` is false, or the cache is off: not enabled. No lock is taken here; the first mutation takes one.
+  // - The backend is `process_local` or has no identity: enabled, and no lock is needed.
+  // - Another process holds the lock exclusively: not enabled, and `lock_conflict` is set. The mount is read-only.
+  //   During open(), this also turns off the cache of all other mounts, which then get the same `lock_conflict`.
+  // - `changes_outside` is set: enabled, with a shared lock. The mount revalidates entries by age.
+  // - Only a shared lock is granted (see RecoveryManager::lock_backend()): enabled and `shared`.
+  // - Otherwise: enabled, with the exclusive lock. Hits need no backend call.
   // Errors: transient errors of IdentityLocks::acquire().
   Result<BackendAccess> acquire(const BackendUse& backend);
 
@@ -92,6 +102,7 @@ class ProcessCache {
   void save_hot_keys() const;
 
   std::string name_space_;
+  // The next three members record the three reasons for which the cache can be off from the start.
   bool with_cache_ = false;    // the first client's configuration enables the cache
   bool off_ = false;           // the provider could not be created, so the cache stays off
   std::string lock_conflict_;  // the writer lock conflict that turned the cache off at start-up

@@ -20,11 +20,13 @@ namespace ragfs::s3 {
 // Only a hierarchical store returns a directory object for that name. Returns false if the test is inconclusive.
 bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page);
 
-// Like Bucket::list() without a delimiter, but lists each directory separately.
+// Like Bucket::list() without a delimiter, but lists each directory separately. These listings have a delimiter, so a
+// leftover directory cannot end them early.
 Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
                                  const Bucket::PageSink& on_page);
 
-// Removes the common prefixes that have no key below them.
+// Removes from `prefixes` the common prefixes that have no key below them, so that a listing omits leftover
+// directories. Deletes nothing in the store.
 Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes);
 
 // Call before writing `keys`. Checks that each key can be written, and deletes leftover directories of the same name.

@@ -3,6 +3,10 @@
 // A mutation first locks its path in this process. Writers in other processes are detected with a condition on the
 // request: If-None-Match to create a file, If-Match to replace or delete the version that was read. A Bucket::PutResult
 // holds nullopt if the condition was false. Some stores reject or silently ignore conditions (store_features.h).
+//
+// track_flags() collects the flags of all requests of a call, such as an unknown outcome, and adds them to the result
+// (fs/tracked_call.h). A key from `codec_` is dereferenced without a check only after an earlier step, such as fetch()
+// or probe(), has validated the path.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -112,7 +116,7 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
       if (written) written->bytes = data.size();
       return written;
     }
-    if (flag == WriteFlag::truncate) {
+    if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
       const Result<std::string> exists = version(call.ctx, path);
       if (!exists) return std::unexpected(exists.error());
     }
@@ -277,6 +281,8 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
       }
     }
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
+    // S3 allows a file "a" and a directory "a/" to coexist. If the file is not empty, only the file is removed. An
+    // empty one counts as another marker of the directory (PathState::is_dir()), so both keys are removed.
     if (state->object) keys.push_back({*codec_.file_key(path)});
     if (state->marker && state->is_dir()) keys.push_back({*codec_.directory_key(path)});
     return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);

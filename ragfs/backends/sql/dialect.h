@@ -24,7 +24,7 @@ struct Dialect {
   // Expression that replaces a prefix of `path`. Parameters: the new prefix, and the 1-based position of the remainder.
   std::string_view moved_path;
   std::string_view path_bytes;  // expression for the length of `path` in bytes
-  bool counts_bytes = false;    // whether string positions count bytes or characters
+  bool counts_bytes = false;    // string positions in SQL count bytes if true, characters if false
   size_t max_path_bytes = kMaxPathBytes;
 };
 

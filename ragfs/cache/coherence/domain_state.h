@@ -19,8 +19,9 @@ struct RecordSnapshot {
   friend bool operator==(const RecordSnapshot&, const RecordSnapshot&) = default;
 };
 
-// A backend identity that was cached during the whole run, so that its entries stay valid. An identity that is not
-// listed gets a new salt in the next run, so its entries are revalidated although the epoch is unchanged.
+// A salt is a value per backend identity that is mixed into the epoch of its entries. Changing it has the effect of a
+// new epoch for that identity alone. The salt is saved only if the identity was cached during the whole run. Any other
+// identity gets a new salt in the next run, so its entries are revalidated although the epoch is unchanged.
 struct IdentitySalt {
   uint64_t identity_hash = 0;
   uint64_t salt = 0;  // valid entries of the identity carry the epoch XOR this value
@@ -33,8 +34,8 @@ struct DomainState {
   uint64_t seed = 0;         // of the PathTrail IDs
   int64_t closed_at_ns = 0;  // lets the next run detect a wall clock that stepped back
   std::vector<IdentitySalt> identities;
-  std::vector<RecordSnapshot> paths;
-  std::vector<RecordSnapshot> subtrees;
+  std::vector<RecordSnapshot> paths;     // records that invalidate a single path
+  std::vector<RecordSnapshot> subtrees;  // records that also invalidate everything below their path
   friend bool operator==(const DomainState&, const DomainState&) = default;
 };
 

@@ -7,7 +7,7 @@ namespace ragfs {
 MutationStart MutationRecorder::begin(std::span<const AffectedObject> objects) {
   const int64_t time_ns = clock_.now_ns();
   for (const AffectedObject& object : objects) table_.begin(object.record, object.kind);
-  return {time_ns, table_.clock()};
+  return {time_ns, table_.clock()};  // the table's clock is the sequence counter, not a time
 }
 
 MutationCommit MutationRecorder::commit(std::span<const AffectedObject> objects, int64_t may_land_for_ms) {

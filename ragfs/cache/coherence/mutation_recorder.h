@@ -1,8 +1,8 @@
 // MutationRecorder: applies the begin and the end of a mutation to the state that this process's readers consult: the
 // mutation table, running flights and the negative cache.
 //
-// It takes no mutation lock and calls neither backend nor provider. It needs only the affected objects, so the events
-// need not originate in this process. CacheWriter does the rest of a mutation's work.
+// It takes no mutation lock and calls neither backend nor provider. The caller holds the lock (mutation.h), and
+// CacheWriter updates the provider afterwards.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -35,7 +35,8 @@ class NestedRoot {
 
 class NestedRoots {
  public:
-  // The roots that one call has marked as moved.
+  // The roots that one call has marked as moved. Roots that were already marked are left out, so that unmark() cannot
+  // undo the mark of an earlier move.
   using Marked = std::vector<std::shared_ptr<NestedRoot>>;
 
   // Tracks the root at `prefix`, a normalized path, for as long as the result is alive.

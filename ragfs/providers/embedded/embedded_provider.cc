@@ -185,9 +185,10 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   auto in_memory = memory_->erase_if(predicate, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;
-  // The guard does not block puts, so a matching key can enter memory while the disks are purged. Scan memory again,
-  // and repeat while that scan finds a match. Reaching kMaxPurgeRounds is not an error: the first round has removed
-  // every object that was stored before this call.
+  // The scan above and the first disk purge remove every object that was stored before this call, as CacheProvider
+  // requires. The rest of the loop is a best effort to remove objects that are put during the call, so reaching
+  // kMaxPurgeRounds is not an error. The guard does not block such puts, but it keeps their objects in memory. Only the
+  // memory scans can therefore find them; a repeated disk purge is merely a precaution.
   for (int round = 0; round < kMaxPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
     const auto on_disk = second_->purge(prefixes, deadline);
     if (!on_disk) return on_disk;

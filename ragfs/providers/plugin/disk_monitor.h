@@ -1,8 +1,9 @@
 // DiskMonitor: detects the failure of the directory to which Mooncake, in the host process, offloads objects.
 //
-// The engine does not report the errno of a failed call, and this process does not see the failed reads of other
-// machines. So the monitor tests the disk itself. A check is a stat() of the directory, and runs every 100 ms. Some
-// checks include a probe, which writes a file and reads it back (probe_disk()). DiskFence classifies their errors.
+// The engine does not report the errno of a failed call. Mooncake clients on other machines also read objects from this
+// disk, and this process does not see their errors. So the monitor tests the disk itself. A check is a stat() of the
+// directory, and runs every 100 ms. Every 500 ms, a check includes a probe, which writes a file and reads it back
+// (probe_disk()). DiskFence classifies the errors of both.
 //
 // A monitor ends at the first failure or at stop(), and cannot be restarted. OffloadDisk starts a new one when the disk
 // is attached again. A running monitor keeps the directory open, so the operator cannot unmount the file system until

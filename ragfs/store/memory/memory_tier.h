@@ -161,10 +161,13 @@ class MemoryTier {
   uint64_t expiry_ms(int64_t expires_at_ns) const noexcept;
   bool is_expired(const Entry* entry) const noexcept;
 
+  // An Entry (entry.h) is the stored form of one object. The index is the set of the shards' hash tables.
   EvictedObject describe(const Entry& entry) const noexcept;
+  // Validates the sizes of the key and the value. Calls reject() for an object that is too large.
   Result<void> check(const Item& item);
   // Returns an initialized entry with one reference, or nullptr if no memory could be freed.
   Entry* make_entry(const Item& item);
+  // Allocates a cell for `key`, evicting and defragmenting as needed. Returns nullptr if that frees too little memory.
   void* allocate(size_t bytes, std::string_view key);
   // Updates the accounting after a link (an insertion into a shard) and releases the replaced entry. After a successful
   // link it must not access `entry`, which another thread may already have evicted.
@@ -173,6 +176,7 @@ class MemoryTier {
   bool erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate);
   // Updates the accounting for an entry that was removed from the index, and drops the index's reference.
   void release_unlinked(Entry* entry) noexcept;
+  // Fails a put with too_large or full: erases the key's old value, counts the rejection and returns the error.
   Result<void> reject(const Item& item, ErrorCode code);
   // Removes up to about `want_bytes` of entries from the next shard that yields any. Returns their number.
   size_t take_victims(uint64_t want_bytes, std::span<Entry*> victims);
@@ -184,6 +188,7 @@ class MemoryTier {
   // Defragments: moves the entries out of a sparsely used slab (a block of equal cells). Returns true if it is empty.
   bool drain_one_slab();
   void relocate_entry(Entry* entry);
+  // For put_atomic(): locks the shards of all entries, removes all old values, and only then inserts the new ones.
   Result<void> link_all(std::span<Entry* const> entries);
 
   const MemoryTierConfig config_;
@@ -196,7 +201,7 @@ class MemoryTier {
   alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};
-  std::atomic<bool> draining_{false};
+  std::atomic<bool> draining_{false};             // a thread is in drain_one_slab(); unrelated to draining a disk
   std::atomic<size_t> drain_retry_threshold_{0};  // fragmented bytes needed to retry a failed drain_one_slab()
 };
 
