@@ -1,7 +1,7 @@
 // GitStorage: holds the git objects and refs of one account, in a local directory or in S3.
 //
 // Both use upstream's layout (docs/formats.md). Only an object or a ref that is known not to exist is reported as
-// missing. Every other failure is a RuntimeError.
+// missing. Every other failure is a RuntimeError. Errors are named after the Python exceptions that they become.
 // Thread-safety: use an object from one thread only. Several objects, also in different processes, may share the data.
 #pragma once
 
@@ -44,6 +44,7 @@ class GitStorage {
   virtual ClientResult<std::optional<Oid>> read_ref(const std::string& ref) = 0;
   // Atomically moves or creates `ref`. The written objects are durable before it moves, and the ref is durable before
   // this returns. Errors: GitConcurrentCommitError if the ref is no longer at `before`.
+  // If `before` is nullopt, the ref must not exist yet.
   virtual ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) = 0;
 
  protected:

@@ -41,9 +41,11 @@ class PausePoints {
   static void set_handler(std::string_view name, std::function<void()> handler);
   // Calls `observer` with the name of every point that any thread reaches, before the point's handler, until clear().
   static void set_observer(std::function<void(std::string_view)> observer);
+  // Disarms all points and removes the handlers and the observer. Threads that are already paused stay paused.
   static void clear();
   // Called by the macro.
   static void reach(std::string_view name);
+  // True if arm(), set_handler() or set_observer() has been called since the last clear().
   static bool any_armed() noexcept;
 };
 

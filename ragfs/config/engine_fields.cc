@@ -1,4 +1,4 @@
-// The configuration keys of the mooncake, yuanrong and dynamic providers.
+// The configuration keys of the mooncake, yuanrong and dynamic providers. field.h defines the attributes of a field.
 #include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
@@ -36,6 +36,7 @@ const Section& mooncake_fields() {
           field("master_server_addr", &MooncakeSection::master_server_addr)
               .help("HOST:PORT of the master.")
               .not_empty(),
+          // ub is the UnifiedBus interconnect.
           field("protocol", &MooncakeSection::protocol)
               .help("Transport. rdma and ub require device_name and never fall back to tcp.")
               .one_of({"tcp", "rdma", "ub", "ubshmem"}),

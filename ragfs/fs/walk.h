@@ -42,7 +42,8 @@ struct WalkItem {
 struct WalkRules {
   WalkOrder order = WalkOrder::by_name;
   std::optional<uint64_t> level_limit;  // maximum depth; 0 visits nothing
-  // Optional. Returns whether to descend into a directory. May be called twice for an item, and must be consistent.
+  // Optional. Returns whether to descend into a directory. If DirectorySource::upcoming is set, it is called twice for
+  // an item: to select the directories to prefetch, and before descending. Both calls must give the same result.
   std::function<bool(const WalkItem&)> enter;
   UnreadableSink on_unreadable;  // as in TreeOptions
 };

@@ -69,7 +69,8 @@ class HandleTable {
     Use() = default;
     HandleTable* table_ = nullptr;
     Guard file_lock_;
-    Guard handle_lock_;  // serializes the calls on one handle; empty after a move, which disables the destructor
+    // Serializes the calls on one handle. It is empty in a moved-from Use, whose destructor then does nothing.
+    Guard handle_lock_;
   };
   // Errors: not_found if the handle is unknown, has expired or has another owner; stale_handle; timeout.
   Result<Use> use(size_t owner, int64_t id, Deadline deadline);

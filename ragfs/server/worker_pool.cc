@@ -36,6 +36,7 @@ bool WorkerPool::has_room(JobClass job_class) const {
 }
 
 bool WorkerPool::may_start(JobClass job_class) const {
+  // After stop(), a thread exits when no job may start. The limits are lifted, so that all threads empty the queues.
   if (stopping_) return true;
   if (job_class.scan && running_scans_ >= quarters_of(thread_count_, 2)) return false;
   if (job_class.caller == 0) return true;
@@ -43,6 +44,7 @@ bool WorkerPool::may_start(JobClass job_class) const {
   return caller_total(job_class.caller, &Queue::running) < quarters_of(thread_count_, 3);
 }
 
+// Prefers the queue with the fewest running jobs and, among those, the one whose first job was submitted first.
 WorkerPool::Queues::iterator WorkerPool::next_queue() {
   const auto rank = [](const Queue& queue) { return std::pair(queue.running, queue.jobs.front().sequence); };
   auto best = queues_.end();
@@ -83,7 +85,7 @@ void WorkerPool::stop() {
 void WorkerPool::run() {
   while (true) {
     Job job;
-    Queues::iterator it;
+    Queues::iterator it;  // stays valid while the job runs, because a queue with a running job is not erased
     {
       const MutexLock lock(mutex_);
       while ((it = next_queue()) == queues_.end()) {

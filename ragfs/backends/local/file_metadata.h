@@ -6,13 +6,15 @@
 
 namespace ragfs {
 
-// Returns the permission bits that a file keeps when an unprivileged user writes to it. The kernel lets root keep
-// set-user-ID and set-group-ID, which would allow a client of a root server to plant a privileged program.
+// Returns the permission bits of `mode` without set-user-ID and, if the group may execute, without set-group-ID. The
+// kernel clears these bits when an unprivileged user writes to a file, but not when root does. If they were kept, a
+// client of a server that runs as root could replace the code of a privileged program.
 mode_t mode_after_write(mode_t mode);
 
 // Gives the empty file `temp_fd` the owner, group, mode, ACL and extended attributes of the existing `target`.
 // `temp_fd` must have mode 0600; at no step can more users open it than can open the target.
-// Returns 0 or a negated errno; -EOPNOTSUPP if their inode flags (chattr) or quota projects differ.
+// Returns 0 or a negated errno; -EOPNOTSUPP if their inode flags (chattr) or quota projects differ. After that error,
+// a write rewrites the target in place instead of replacing it (allows_rewrite() in local_replace.cc).
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd);
 
 }  // namespace ragfs

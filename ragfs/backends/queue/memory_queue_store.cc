@@ -140,7 +140,8 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   const QueueConfig config_;
-  Mutex mutex_;
+  Mutex mutex_;  // always taken with ForkSafeLock, so that a child of fork() finds it unlocked
+  // The pending and taken messages of all queues, which config_.max_messages limits.
   size_t total_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, Queue, std::less<>> queues_ RAGFS_GUARDED_BY(mutex_);
 };

@@ -92,8 +92,8 @@ Observation CacheReader::observe(const CachePath& at, ObjectKind kind, bool exac
   return exactly ? table_.observe_exactly(at.trail(), kind) : table_.observe(at.trail(), kind);
 }
 
-// last_mutation() counts subtree mutations anywhere. This counts only those that affect the entry's shard, the subtree
-// /ACCOUNT/KIND/NAME. If the entry is still valid, returns true and advances `validated_at` for later hits.
+// last_mutation() counts subtree mutations anywhere. This counts only those that affect the entry's shard, its
+// ancestor at depth 3. If the entry is still valid, returns true and advances `validated_at` for later hits.
 // Unlike records, the shard's last mutation may be read after the get, because it is never dropped. The clock is read
 // first, so that every mutation up to `sequence` is visible as running or as finished.
 bool CacheReader::skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash,

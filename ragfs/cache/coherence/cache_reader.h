@@ -6,11 +6,16 @@
 //
 // A lookup checks an entry against the mutation records in up to three steps (see mutation_table.h). Each step is more
 // precise and more expensive than the previous one, and runs only if that one could not accept the entry:
-// 1. An entry in memory keeps `validated_at`, the sequence number at its last validation, in Bytes::user_data(). It
-//    needs no records if every mutation that may cover it has finished and has a number no higher than that.
+// 1. An entry in memory keeps `validated_at`, the sequence number at its last validation, in Bytes::user_data(). Each
+//    mutation updates a summary word, an atomic that holds a count of running mutations and the highest sequence number
+//    so far. The lookup loads two words: one selected by the key's hash, and one for all subtree mutations. If neither
+//    shows a running mutation or a number above `validated_at`, the last validation still holds.
 // 2. The MutationTable's lock-free hash buckets give an upper bound of the records. Unrelated paths share buckets, so
 //    this step may reject a valid entry.
 // 3. The exact records are read under their locks.
+//
+// Steps 2 and 3 read the records before they get the entry. In the other order, the entry could be deleted and its
+// record dropped between the two reads, and the stale entry would be accepted.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -33,7 +38,7 @@ namespace ragfs {
 class FillCoordinator;
 
 struct LookupKey {
-  const CachePath* at;
+  const CachePath* at;  // the path and its backend identity
   ObjectKind kind;
 };
 
@@ -99,8 +104,10 @@ class CacheReader {
   Validity get_and_validate(const CachePath& at, const Observation& records, const Header& header, const Get& get);
   // Reads the records that cover the entry: under their locks if `exactly`, else from the lock-free hash buckets.
   Observation observe(const CachePath& at, ObjectKind kind, bool exactly) const;
-  // Repeats step 1 without the subtree mutations of other /ACCOUNT/KIND/NAME directories (such as /acme/resources/faq),
-  // which cannot cover the entry. If the entry passes, advances `validated_at` and returns true.
+  // The second attempt of step 1. The first attempt fails after a subtree mutation anywhere, because one summary word
+  // counts them all. This attempt replaces that word with the words for the entry's shard (its ancestor at depth 3,
+  // such as /acme/resources/faq) and for subtrees above the shards. If the entry passes, advances `validated_at`, so
+  // that the next hit passes the first attempt, and returns true.
   bool skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash, std::atomic<uint64_t>& validated_at) const;
 
   // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
@@ -126,7 +133,7 @@ class CacheReader {
   CacheTiers& tiers_;
   NearTier* const near_;  // of tiers_; may be nullptr
   NegativeCache& negatives_;
-  FillCoordinator& fills_;
+  FillCoordinator& fills_;  // registers and stores the copies to the near cache
   CacheCounters& counters_;
 };
 

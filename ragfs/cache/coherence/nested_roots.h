@@ -6,9 +6,10 @@
 // an ancestor, makes these keys wrong permanently, because the mount keeps using the directory that it opened. The
 // mount then stops caching, and each of its mutations invalidates the whole identity.
 //
-// A mutation marks the root as moved under its mutation lock, after marking its paths as running and before the backend
-// call. Other calls check moved() after registering their fill or taking their lock. So a call either sees the move, or
-// is older than the mutation, whose records invalidate its entries. Moves by other programs are not detected.
+// A mutation marks the root as moved while it holds the lock on its paths (the mutation lock; see mutation.h). It does
+// so after it has marked its records as running, and before the backend call. Other calls check moved() after
+// registering their fill or taking their lock. So a call either sees the move, or is older than the mutation, whose
+// records invalidate its entries. Moves by other programs are not detected.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -2,9 +2,9 @@
 //
 // Redis closes a connection whose command exceeds proto-max-bulk-len or client-query-buffer-limit. That would fail the
 // other requests on the connection and look like an outage. Neither limit can be set below 1 MiB, so smaller values
-// need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a command of
-// the same size that has no effect is sent on a separate connection. All servers of a client are assumed to have the
-// same limits.
+// need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a probe is
+// sent on a separate connection. A probe is a SET of the same size with an invalid option, which the server reads
+// completely and then rejects. All servers of a client are assumed to have the same limits.
 // Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
@@ -19,7 +19,8 @@ namespace ragfs::redis {
 
 class ValueLimit {
  public:
-  // The margin is for the rest of the command, and for what the server has read beyond it.
+  // The server's query buffer holds more than the value: the rest of the command, and possibly the start of the next
+  // commands on the connection. The margin leaves room for both.
   static constexpr size_t kMarginBytes = size_t{32} << 10;
   static constexpr size_t kAlwaysAcceptedBytes = (size_t{1} << 20) - kMarginBytes;
 

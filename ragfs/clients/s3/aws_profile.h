@@ -26,7 +26,7 @@ struct CredentialOrigin {
   };
   Kind kind = Kind::keys;
   std::string description;   // for messages
-  std::string url;           // web_identity (empty for AWS's own), container, instance_metadata
+  std::string url;           // web_identity (empty for AWS's regional STS endpoint), container, instance_metadata
   std::string token_file;    // web_identity, container; read for every request, because the token is rotated
   std::string token;         // container, if there is no token_file
   std::string role_arn;      // web_identity

@@ -46,6 +46,7 @@ int probe_once(DiskIo& io, bool direct_io) {
 int probe_disk(DiskIo& io, bool direct_io) {
   int result = probe_once(io, direct_io);
   if (result == -EINVAL && direct_io) return probe_disk(io, /*direct_io=*/false);  // O_DIRECT is not supported
+  // EBADMSG belongs to ErrnoClass::check too, but is not retried: one read of wrong data fails the probe.
   for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
        ++attempt) {
     result = probe_once(io, direct_io);

@@ -1,8 +1,8 @@
 // ReadProgress: detects that reads are in flight on a disk but none completes.
 //
-// A hung disk is suspended only after several seconds. Until then, each read would block its caller for the whole read
-// timeout. A server would soon have no free thread, even for requests that do not need the disk. DiskReader therefore
-// treats reads as misses while the disk is stalled.
+// DiskTier stops starting I/O on a hung disk (DiskState::suspended) only after several seconds. Until then, each read
+// would block its caller for the whole read timeout. A server would soon have no free thread, even for requests that do
+// not need the disk. DiskReader therefore treats reads as misses while the disk is stalled.
 //
 // Thread-safety: lock-free; all methods may be called from any thread.
 #pragma once
@@ -28,6 +28,7 @@ class ReadProgress {
   class Read {
    public:
     explicit Read(ReadProgress& progress) : progress_(progress) {
+      // Restart before counting the read. Otherwise stalled() could take the preceding idle period for a stall.
       if (progress_.in_flight_.load() == 0) progress_.restart_timer();
       progress_.in_flight_.fetch_add(1);
     }

@@ -22,10 +22,12 @@ SizeClasses::SizeClasses(size_t small_limit_bytes, size_t max_bytes) {
   }
   first_large_ = sizes_.size();
   size_t largest = sizes_.empty() ? 0 : sizes_.back();
+  // The large classes are powers of two of at least one 4 KiB page.
   while (largest < max_bytes) {
     largest = std::bit_ceil(std::max(largest + 1, size_t{4096}));
     sizes_.push_back(largest);
   }
+  // There are at most 56 classes up to kDirectLimitBytes, so their indexes fit in a byte.
   for (size_t i = 0; i < std::size(direct_); ++i) {
     const auto found = std::lower_bound(sizes_.begin(), sizes_.end(), i * 8);
     direct_[i] = static_cast<uint8_t>(found - sizes_.begin());
