@@ -1,4 +1,5 @@
-// GitOptions: the section `git` of the module's configuration, which says where snapshots are stored.
+// GitOptions: the section `git` of the Python module's configuration. It says where snapshots are stored. A snapshot is
+// a git commit of an account's files (openviking/snapshots/).
 //
 // Thread-safety: values and pure functions.
 #pragma once

@@ -42,7 +42,7 @@ class S3GitStorage final : public GitStorage {
     std::vector<s3::Bucket::Put> puts;
     for (const LooseObject& object : objects)
       puts.push_back({key_prefix_ + object_path(object.oid), object.stored, {}});
-    TrackedCall call{ctx_};
+    TrackedCall call{ctx_};  // its unknown-outcome flag is unused, because a late write stores the same content
     for (const s3::Bucket::PutResult& put : bucket_.put_many(call, puts)) {
       if (!put) return object_store_error(put.error().text());
     }

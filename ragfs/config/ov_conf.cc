@@ -134,6 +134,7 @@ class Translator {
     return "";
   }
 
+  // Builds OpenViking's storage mount, "/local". With the local backend, its files are in `<workspace>/viking`.
   Node translate_mount(const Node* storage) {
     Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
     put(out, "path", scalar("/local", out.line, ""));
@@ -166,6 +167,7 @@ class Translator {
   Node translate_s3() {
     const Node* source = find_key(agfs_, "s3");
     Node out = empty_section(source == nullptr ? agfs_->line : source->line);
+    // Without a source section, the loop runs over `out`, which is still empty.
     for (const NodeEntry& entry : source == nullptr ? out.entries : source->entries) {
       const std::string origin = "storage.agfs.s3." + entry.key;
       if (entry.value.kind == Node::Kind::null || entry.key == "secret_key") continue;
@@ -211,6 +213,7 @@ class Translator {
     // Each of OpenViking's worker processes caches and writes the same files.
     const Node* workers = find_non_null(root_.find("server"), "workers");
     if (workers != nullptr && workers->text != "1") put(out, "shared", scalar("true", workers->line, "server.workers"));
+    // Warn about a `cache` section that neither files, queues nor locks use.
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
       if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
           !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {
@@ -279,6 +282,7 @@ class Translator {
       value.origin = "cache.params." + entry.key;
       if (provider == "dynamic" && !value.text.starts_with('/')) error(value, value.origin, "must be an absolute path");
       ttl_given = ttl_given || entry.key == "default_ttl_seconds";
+      // In RAGFS, the TTL, the concurrency and the timeout belong to the `cache` section, not to the provider's.
       if (entry.key == "default_ttl_seconds" || entry.key == "sdk_concurrency") {
         put(out, entry.key, std::move(value));
       } else if (entry.key == "command_timeout_ms" || entry.key == "operation_timeout_ms") {

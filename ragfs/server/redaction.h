@@ -15,11 +15,12 @@
 namespace ragfs::server {
 
 // Returns `error` as `caller` may see it. A withheld message is replaced by `subject`, the path that the caller named.
-// The full message goes to `log`, which may be null, unless it only says that the path is missing or exists.
+// The full message goes to `log`, which may be null, unless the code is not_found or already_exists.
 Error redact(const Caller& caller, Error error, std::string_view subject, Log* log);
 
-// Returns `report` as `caller` may see it. The availability reason is removed. In the provider's metrics, label values
-// that may be host paths or server addresses are replaced by numbers. Equal values get equal numbers.
+// Returns `report` as `caller` may see it. `availability_reason`, the free text that says why the cache is not active,
+// is removed. In the provider's metrics, label values that may be host paths or server addresses are replaced by
+// numbers. Equal values get equal numbers.
 CacheReport redact(const Caller& caller, CacheReport report);
 
 }  // namespace ragfs::server

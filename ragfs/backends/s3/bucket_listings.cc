@@ -23,7 +23,7 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
   S3Request request{.method = "GET"};
   request.query = {{"list-type", "2"}, {"encoding-type", "url"}, {"prefix", std::move(prefix)}};
   if (by_directory) request.query.emplace_back("delimiter", "/");
-  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));
+  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));  // S3's default is 1000
   return request;
 }
 
@@ -40,14 +40,16 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                           const std::string& after) const {
+  // list_each_directory() ignores `after`. That is allowed, because skipping keys is optional.
   if (!by_directory && is_known_hierarchical()) return list_each_directory(*this, ctx, prefix, on_page);
   S3Request request = list_request(prefix, by_directory);
   if (!after.empty()) request.query.emplace_back("start-after", after);
   for (std::string token;;) {
     Result<ListingPage> page = parse_list(send(ctx, std::move(request)));
     if (!page) return std::unexpected(std::move(page.error()));
-    // The first page of any listing is used to detect the kind of store, so `by_directory` is tested last. No page has
-    // been passed to `on_page` yet, so the listing can still start again.
+    // is_hierarchical() detects the kind of store and remembers it. It is called before `by_directory` is tested, so
+    // that single-directory listings also take part in the detection. On the first page, `on_page` has not been called
+    // yet, so the listing can still start again.
     if (token.empty() && is_hierarchical(*this, ctx, prefix, *page) && !by_directory) {
       return list_each_directory(*this, ctx, prefix, on_page);
     }
@@ -58,7 +60,8 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
     request = list_request(prefix, by_directory);
     continue_after(*page, request);
     if (!on_page(*std::move(page)) || token.empty()) return {};
-    // Other callers may be waiting for a single-directory listing, so it ignores this caller's cancellation.
+    // The cache shares a single-directory listing among concurrent callers (single-flight). One caller's cancellation
+    // must not fail the others, so only the deadline stops such a listing.
     const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
     if (must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
   }

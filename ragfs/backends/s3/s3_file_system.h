@@ -106,7 +106,8 @@ class S3FileSystem final : public FileSystem {
   // Fails if any path is the root or has no valid key.
   Result<std::vector<std::string>> file_keys(std::span<const PathView> paths) const;
   Result<PathState> probe(const Context& ctx, PathView path) const;
-  // Like probe(), for a path that will be overwritten. That needs no permission to read or list it.
+  // Like probe(), for a path that will be overwritten. A write needs no permission to read or list, so the path counts
+  // as absent if the probe is denied.
   Result<PathState> probe_target(const Context& ctx, PathView path) const;
   // Like probe(), but checks only the directory's marker and children.
   Result<PathState> probe_directory(const Context& ctx, PathView path) const;
@@ -127,7 +128,8 @@ class S3FileSystem final : public FileSystem {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
-  // Fails with already_exists if a create_new would overwrite the file because the store may ignore its condition.
+  // Precedes a create_new write if the store may ignore If-None-Match. Sends a HEAD for `key`.
+  // Errors: already_exists; permission_denied if the HEAD is denied and the store does not enforce the condition.
   Result<void> check_absent(const Context& ctx, PathView path, const std::string& key) const;
   // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
   Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,

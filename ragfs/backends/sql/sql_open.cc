@@ -21,7 +21,7 @@ namespace {
 using Database = SqlConfig::Database;
 
 constexpr uint64_t kMaxFileBytes = 1ULL << 30;
-// A COMMIT that got no response may still arrive until the network gives up on the connection.
+// How long a COMMIT that got no response is assumed to be able to reach the server (late_apply_bound_ms).
 constexpr int64_t kLateCommitMs = 60'000;
 
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
@@ -158,8 +158,9 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
     // A checkpoint syncs the log, and then the database.
     const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
     if (!result) return std::unexpected(result.error());
-    if (result->rows.front().front().number == 0) return {};  // the first column is 1 if the checkpoint was blocked
-    return fail(ErrorCode::would_block, "");
+    // The first column is 0 if the checkpoint completed, and 1 if another connection blocked it.
+    if (result->rows.front().front().number == 0) return {};
+    return fail(ErrorCode::would_block, "");  // causes a retry; replaced below if the database stays busy
   });
   if (synced || synced.error().code != ErrorCode::would_block) return synced;
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));

@@ -104,7 +104,7 @@ bool EpochClaims::is_foreign(const EpochPointer& pointer) const {
   if (confirmed_.empty()) return false;  // before the first claim, any pointer may be that of an earlier run
   const bool own = std::ranges::count(attempted_, pointer.run_id) > 0 && rule_enabled(Rule::kOwnPointer);
   if (own || pointer.run_id == predecessor_) return false;
-  // An older pointer means that the provider was rolled back.
+  // A pointer written before this process started is not from a second writer: the provider was rolled back to it.
   return pointer.written_at_ns >= started_at_ns_;
 }
 

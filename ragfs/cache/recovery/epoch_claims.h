@@ -20,14 +20,18 @@
 
 namespace ragfs {
 
-// How the stored epoch pointer relates to this process's last claim. A put that timed out may take effect after a later
-// claim. The run ID of a failed attempt is therefore no evidence of data loss. An earlier run ID that the provider had
-// acknowledged is such evidence, because it can reappear only if the provider lost a later write.
+// How the stored epoch pointer relates to this process's last claim.
+//
+// An epoch must end if old values may have reappeared in the provider, because deleted entries may be among them.
+// - An earlier successful claim can reappear only if the provider lost a later write, so it ends the epoch.
+// - A missing pointer does not end the epoch. A provider may evict any key, and eviction restores no old value.
+//   Restarts and failovers are detected separately, by provider_replaced().
+// - A failed attempt does not end the epoch either. Its put may have timed out and taken effect after a later claim.
 enum class PointerState : uint8_t {
   current,      // it holds the last claim
   lost,         // it is missing, damaged, or holds a failed attempt; the epoch is still valid
-  rolled_back,  // it holds an earlier successful claim or an earlier process's; invalidations may be lost too
-  foreign,      // another process wrote it after this one started
+  rolled_back,  // it holds an earlier successful claim, of this process or of an earlier one; the epoch must end
+  foreign,      // another process wrote it after this one started (see is_foreign()); there is a second writer
 };
 
 class EpochClaims {
@@ -55,7 +59,7 @@ class EpochClaims {
   // Gives up the claim after another writer was seen, so that this run writes no clean marker.
   void abandon() { run_id_ = 0; }
   // The predecessor is the run named by the epoch pointer at startup or at a rejoin. From now on, a pointer with its
-  // run ID does not count as another writer.
+  // run ID is classified as `rolled_back`, not as `foreign`.
   void set_predecessor(uint64_t run_id) { predecessor_ = run_id; }
 
   PointerState classify(const std::optional<EpochPointer>& pointer) const;
@@ -67,6 +71,8 @@ class EpochClaims {
   uint64_t run_id() const { return run_id_; }
 
  private:
+  // True if the run ID is neither this process's nor the predecessor's, and the pointer was written after this object
+  // was created. The second test compares the wall clocks of the two writers. Always false until a claim has succeeded.
   bool is_foreign(const EpochPointer& pointer) const;
   Deadline call_deadline() const { return Deadline::in_ms(call_timeout_ms_); }
 
@@ -76,8 +82,8 @@ class EpochClaims {
   const int64_t call_timeout_ms_;
   const std::string encoded_namespace_;
   const CacheKey pointer_key_;
-  const std::string writer_;
-  const int64_t started_at_ns_;  // wall clock
+  const std::string writer_;     // describes this process for the operator: "pid 4711 on host"
+  const int64_t started_at_ns_;  // wall clock at construction
 
   uint64_t previous_last_writer_ = 0;  // run ID in the last-writer record at the start; 0 = none
   uint64_t predecessor_ = 0;

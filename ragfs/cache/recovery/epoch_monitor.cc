@@ -128,6 +128,7 @@ void EpochMonitor::activate(CoherenceDomain& domain) {
 void EpochMonitor::check_pointer(CoherenceDomain& domain) {
   const Result<std::optional<EpochPointer>> pointer = read_pointer();
   if (!pointer) return;
+  // After a restart or failover, the provider may have lost invalidations even if the pointer is current.
   const bool replaced = claims_.provider_replaced() && rule_enabled(Rule::kEpochOnIncarnation);
   switch (replaced ? PointerState::rolled_back : claims_.classify(*pointer)) {
     case PointerState::current: return;

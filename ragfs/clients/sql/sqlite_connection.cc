@@ -135,6 +135,7 @@ Result<QueryResult> SqliteConnection::run(std::string_view text, std::span<const
   }
   Result<QueryResult> result = std::move(output);
   if (code == SQLITE_DONE) {
+    // After a read-only statement, sqlite3_changes64() still returns the count of an earlier statement.
     result->changed = sqlite3_stmt_readonly(*statement) ? 0 : static_cast<uint64_t>(sqlite3_changes64(db_.get()));
   } else {
     result = std::unexpected(error(code));

@@ -254,7 +254,7 @@ Result<void> HostSession::receive(Request& request, std::span<ChannelItem> items
     items[i].status = result.status;
     items[i].engine_code = result.engine_code;
     items[i].size = result.size;
-    const bool has_value = items[i].capacity > 0 && result.status == RAGFS_ENGINE_OK;
+    const bool has_value = items[i].capacity > 0 && result.status == RAGFS_ENGINE_OK;  // only gets have a capacity
     if (!has_value) continue;
     if (result.size > block.size) {
       items[i].status = RAGFS_ENGINE_INVALID_DATA;
@@ -362,6 +362,7 @@ size_t HostSession::pending_count() const {
 bool HostSession::reap(Deadline deadline) {
   while (true) {
     const pid_t ended = ::waitpid(pid_, &status_, WNOHANG);
+    // ECHILD also means that the host has exited: the application has reaped it, or ignores SIGCHLD.
     reaped_ = ended == pid_ || (ended < 0 && errno != EINTR);
     if (reaped_ || deadline.expired()) return reaped_;
     ::poll(nullptr, 0, kReapMs);  // poll, because older kernels lack pidfd

@@ -57,12 +57,13 @@ class DiskTier {
 
   // Deletes all records of `hash` up to and including `generation`. If such a record may be on disk, also logs a
   // tombstone and waits for it. Returns false if the tombstone is not written by the deadline. A crash could then bring
-  // the record back, but only under a new incarnation.
+  // the record back. That is safe, because a crash changes the incarnation, and the cache then begins a new epoch.
   bool erase(uint64_t hash, uint64_t generation, Deadline deadline);
 
   // Physically removes all keys that start with one of `prefixes`, including records that were already deleted. Every
   // bucket that contains one is removed, and its other records are passed to DiskTierEvents::reinsert. Quarantined
-  // files are removed too. Waits for recovery first. Returns the number of live records purged.
+  // files (damaged buckets, renamed to `*.bad`) are removed too. Waits for recovery first. Returns the number of live
+  // records purged.
   // Errors: timeout (retry), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
@@ -84,7 +85,9 @@ class DiskTier {
   // Returns false if recovery is still running at the deadline.
   bool wait_recovered(Deadline deadline) { return status_.wait_recovered(deadline); }
   DiskIndex& index() { return *index_; }
+  // The directory's ID and incarnation. Unrelated to the owners (accounts) of the memory tier.
   const OwnerRecord& owner() const { return directory_.owner(); }
+  // True if the previous run shut down cleanly.
   bool was_clean() const { return directory_.was_clean(); }
   DiskFence& fence() { return fence_; }
   const DiskFence& fence() const { return fence_; }

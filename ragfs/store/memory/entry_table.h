@@ -56,6 +56,7 @@ class EntryTable {
   Entry* find_unlocked(uint64_t hash, const Predicate& matches) const noexcept;
 
   // True if a slot has this hash's tag. Reads no entry, which avoids cache lines that other cores have modified.
+  // As with find_unlocked(), false does not prove absence.
   bool may_hold(uint64_t hash) const noexcept { return holds_tag(hash, kHopsUnlocked); }
 
   // --- under the shard's lock ---
@@ -86,7 +87,8 @@ class EntryTable {
   // A slot is 0 (free), a link (overflow bucket index << 1 | 1), or an entry (kEntryBit, 15 hash bits, 48-bit address).
   static constexpr uint64_t kLinkBit = 1;
   static constexpr uint64_t kEntryBit = uint64_t{1} << 63;  // set in every slot that holds an entry
-  // A chain that is modified concurrently could form a cycle. Two buckets are enough for nearly all keys.
+  // The maximum number of buckets that a lock-free lookup reads. A limit is needed, because a chain that is modified
+  // concurrently could form a cycle. Nearly all keys are in the first two buckets of their chain.
   static constexpr int kHopsUnlocked = 2;
   static constexpr uint64_t kAddressMask = (uint64_t{1} << 48) - 1;
 
@@ -96,6 +98,7 @@ class EntryTable {
 
   EntryTable() = default;
 
+  // Returns the top 16 bits of an entry's slot: kEntryBit and bits 32 to 46 of `hash`. The low bits select the bucket.
   static uint64_t tag_of(uint64_t hash) noexcept { return (hash >> 32) << 48 | kEntryBit; }
   static uint64_t word_for(const Entry* entry) noexcept {
     return tag_of(entry->hash()) | reinterpret_cast<uint64_t>(entry);
@@ -151,7 +154,7 @@ inline EntryTable::Bucket& EntryTable::bucket_for(uint64_t hash) const noexcept 
 }
 
 [[gnu::flatten]] inline uint32_t EntryTable::slots_with(const Bucket& bucket, uint64_t tag) noexcept {
-  // Unrolled with a fold expression: GCC does not unroll the loop, which costs a tenth of a hit.
+  // Unrolled with a fold expression: GCC does not unroll a loop here, and a loop makes a hit about 10% slower.
   return [&]<size_t... i>(std::index_sequence<i...>) {
     const auto bit = [&](size_t slot) {
       const uint64_t word = bucket.slots[slot].load(std::memory_order_acquire);
