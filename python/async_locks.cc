@@ -9,6 +9,7 @@
 namespace ragfs::python {
 namespace {
 
+// The retry intervals without and with a LeaseStore. A release in this process or a new waiter ends the wait earlier.
 constexpr int64_t kIdlePollMs = 1'000;
 constexpr int64_t kStorePollMs = 50;
 
@@ -22,7 +23,8 @@ Registry& registry() {
   return all;
 }
 
-// Runs on the event loop. If the waiter was cancelled in the meantime, releases the lease, because no caller will.
+// Completes `future` with an owned lease dict or an exception. Runs on the event loop. If the waiter was cancelled in
+// the meantime, releases the lease, because no caller will.
 void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LeaseRef>& result) {
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
@@ -200,6 +202,7 @@ void AsyncLocks::run() {
   // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
   const InterruptScope until_stopped(is_stopping);
   while (true) {
+    // Read before the attempts, so that a release or wake() during them makes wait_for_change() return immediately.
     const uint64_t seen = leases_.changes();
     const Deadline next = try_all();
     if (is_stopping()) return;

@@ -1,8 +1,9 @@
 // AsyncLocks: lets asyncio code await path locks of a LeaseManager.
 //
-// If locks are local to this process (no LeaseStore), a free lock is granted immediately. Other requests are queued,
-// and one thread per client retries them whenever a lock is released. Waiting therefore occupies no thread of the
-// caller's executor, which the release may need. A lock that is granted after its waiter was cancelled is released.
+// A LeaseStore shares the locks with other processes, through lock files or Redis. Without one, a free lock is granted
+// immediately. All other requests are queued. One thread per client retries them periodically, and whenever this
+// process releases a lock. Waiting therefore occupies no thread of the caller's executor, which the release may need.
+// A lock that is granted after its waiter was cancelled is released.
 // Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
@@ -31,8 +32,9 @@ class AsyncLocks {
   // True in a child of fork(). No other method, not even the destructor, may be called then.
   bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
-  // Returns a future of the running event loop, for the lease. `timeout_ms`, `owner_lease` and the future's errors are
-  // those of LeaseManager::acquire(). The future also fails, with would_block, if kMaxWaiters requests are queued.
+  // Returns an asyncio future of the running event loop. Its result is an owned lease dict (lease_dict() in convert.h).
+  // `timeout_ms`, `owner_lease` and the future's errors are those of LeaseManager::acquire(). The future also fails,
+  // with would_block, if kMaxWaiters requests are queued.
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);

@@ -53,8 +53,9 @@ class ForkGuard {
   std::optional<std::list<Callbacks>::iterator> registration_;
 };
 
-// While the result exists, children lose their copy of `fd`; the peer and the file's locks are not affected. The number
-// then refers to /dev/null, so its owner can still close it. Does not own `fd`, and ignores it once it has been closed.
+// While the returned guard exists, each child of fork() replaces its copy of `fd` with /dev/null. The number stays
+// valid there, so its owner can still close it. The parent's connection or file locks are not affected.
+// The guard does not own `fd`. It does nothing if `fd` has been closed or now refers to another device or inode.
 // Open `fd` and call this inside one DeferFork.
 [[nodiscard]] ForkGuard close_on_fork(int fd);
 

@@ -105,6 +105,8 @@ class CachedFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
     return writes_.copy(ctx, from, to);
   }
+  // These two run the items as one batch if WritePath::should_batch() allows it, and otherwise one by one. Copies that
+  // depend on each other always run one by one.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
@@ -130,7 +132,7 @@ class CachedFileSystem final : public FileSystem {
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }
 
-  // Loads the hot keys (the most frequently read entries) on the prefetch threads, if there are any.
+  // Loads the hot keys (the most frequently read entries) on the prefetch threads. No effect if prefetching is off.
   void warm_in_background();
   // Stops prefetching for this mount and waits for running tasks. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);

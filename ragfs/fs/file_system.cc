@@ -172,7 +172,7 @@ FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathV
 Result<WriteResult> FileSystem::copy(const Context& ctx, PathView from, PathView to) {
   const Result<FileContent> content = read_file(ctx, from);
   if (!content) return std::unexpected(content.error());
-  if (from == to) return WriteResult{content->meta.size, content->meta};
+  if (from == to) return WriteResult{content->meta.size, content->meta};  // a copy onto itself writes nothing
   const FlaggedResult<void> parents = ensure_parent_dirs(ctx, to, kDefaultDirMode);
   if (!parents) return std::unexpected(parents.error());
   Result<WriteResult> written = write(ctx, to, content->data.view(), 0, WriteFlag::create);

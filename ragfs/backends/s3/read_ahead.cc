@@ -18,7 +18,8 @@ void ReadAhead::fill() {
   while (next_ < files_.size() && started_.size() < group_.max_parallel() * 2) {
     const File& file = files_[next_];
     if (!started_.empty() && ahead_bytes_ + first_block(file.size) > kMaxAheadBytes) return;
-    // Request a small file without a range (range_bytes 0), because it may have grown since the listing.
+    // A file that was listed as one block or less is requested whole (range_bytes 0). The listed size must not be used
+    // as the range: the file may have grown since, and read() treats a block shorter than kBlockBytes as the last one.
     const uint64_t range_bytes = file.size > kBlockBytes ? kBlockBytes : 0;
     started_.push_back({next_++, group_.start(Bucket::get_request(file.key, 0, range_bytes))});
     ahead_bytes_ += first_block(file.size);
@@ -52,7 +53,8 @@ Result<Bytes> ReadAhead::fetch_block(const std::string& key, uint64_t offset) {
 Result<Bytes> ReadAhead::read(const std::string& key, uint64_t offset, uint64_t size) {
   const bool buffered = key == key_ && offset >= block_offset_ && offset < block_offset_ + block_.size();
   if (!buffered) {
-    // A short block is the last one of its file, so no request is needed to detect the end.
+    // A short block is the last one of its file, so no request is needed to detect the end. After a full block,
+    // the next range is requested. If it is past the end, the store answers 416 and parse_get() returns no bytes.
     const bool at_end = key == key_ && offset == block_offset_ + block_.size() && block_.size() < kBlockBytes;
     if (at_end) return Bytes();
     Result<Bytes> fetched = fetch_block(key, offset);

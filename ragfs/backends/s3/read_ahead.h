@@ -32,6 +32,7 @@ class ReadAhead {
   };
   // Requests the first block of the next files, until the limit on requests or bytes is reached.
   void fill();
+  // Returns the block that starts at `offset`. At offset 0, consumes the prefetches up to and including that of `key`.
   Result<Bytes> fetch_block(const std::string& key, uint64_t offset);
 
   const Bucket& bucket_;

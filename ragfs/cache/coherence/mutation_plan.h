@@ -37,8 +37,9 @@ class MutationPlan {
   // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
   // last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
-  // Declares that the operation creates missing ancestors of `path`. Locks the parent, so the caller can omit
-  // affect_ancestors() if the parent exists once the lock is held.
+  // Declares that the operation creates missing ancestors of `path`. Adds a shared lock on the parent, which
+  // prevents its removal, but affects no entry. Once the locks are held, the caller must call affect_ancestors() if the
+  // parent is missing or may still disappear (WritePath::plan_missing_ancestors()).
   void may_create_ancestors(PathView path);
   // Calls affect_ancestors() for each path passed to may_create_ancestors(). Mutation::commit() uses it after a backend
   // call with an unknown outcome. That call may take effect after the lock is released and recreate removed ancestors.

@@ -54,8 +54,8 @@ bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
     uint64_t bytes = 0;
     io_.size_of(name, bytes);
     if (const int result = io_.rename(name, name + ".bad"); result < 0) {
-      // If the meta file keeps its name, the caller handles the bucket. If only the data file does, the caller may see
-      // success, so the bucket becomes a stray here. Otherwise a purge would miss the data file.
+      // If the meta file cannot be renamed, this function returns false and the caller handles the bucket. If only the
+      // data file cannot, it may return true. The bucket then becomes a stray here, so that a purge deletes that file.
       if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
       if (result != -ENOENT && meta_gone) keep_as_stray(id, result);
       continue;

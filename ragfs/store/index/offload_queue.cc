@@ -69,7 +69,8 @@ size_t OffloadQueue::remove_prefixes(std::span<const std::string> prefixes) {
   for (auto item = items_.begin(); item != items_.end();) {
     const auto next = std::next(item);
     const std::string& key = item->second.record.key;
-    // Taken tasks stay, so that wait_empty() waits until their bucket is written.
+    // A taken record may reach the disk even if its task ends. Its task stays, so that DiskShard::purge() can wait for
+    // the write with wait_empty() and then purge the bucket.
     const bool waiting = !item->second.taken;
     if (waiting && std::ranges::any_of(prefixes, [&](const std::string& prefix) { return key.starts_with(prefix); })) {
       erase_item(item);
