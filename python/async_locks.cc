@@ -9,6 +9,7 @@
 namespace ragfs::python {
 namespace {
 
+// The retry intervals without and with a LeaseStore. A release in this process or a new waiter ends the wait earlier.
 constexpr int64_t kIdlePollMs = 1'000;
 constexpr int64_t kStorePollMs = 50;
 
@@ -22,7 +23,8 @@ Registry& registry() {
   return all;
 }
 
-// Runs on the event loop. If the waiter was cancelled in the meantime, releases the lease, because no caller will.
+// Completes `future` with an owned lease dict or an exception. Runs on the event loop. If the waiter was cancelled in
+// the meantime, releases the lease, because no caller will.
 void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LeaseRef>& result) {
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
@@ -106,6 +108,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
+  // With a LeaseStore, an attempt does I/O and would block the event loop, so the retry thread makes the first one too.
   if (!leases_.has_store()) {
     auto granted = leases_.try_acquire(requests, owner_lease);
     if (!granted) {
@@ -196,11 +199,14 @@ void AsyncLocks::run() {
     const MutexLock lock(mutex_);
     return stopping_;
   };
+  // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
   const InterruptScope until_stopped(is_stopping);
   while (true) {
+    // Read before the attempts, so that a release or wake() during them makes wait_for_change() return immediately.
     const uint64_t seen = leases_.changes();
     const Deadline next = try_all();
     if (is_stopping()) return;
+    // The jitter keeps competing processes from retrying at the same moment.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
     leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
   }

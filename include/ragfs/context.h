@@ -55,14 +55,16 @@ struct Context {
   Deadline deadline;
   // Read from the backend even if the object is cached. The result may still be stored in the cache.
   bool bypass_cache = false;
-  // Mutate without taking the user-visible path lock. The cache's mutation lock is still taken.
+  // Mutate without taking the user-visible path lock. The cache still orders conflicting mutations internally.
   bool disable_auto_pathlock = false;
 
   // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.
   bool allow_destructive_reads = true;
 
-  // The subtree that the caller is confined to. It is a path of the whole tree, even below the mount table. The caller
-  // must check that the paths of the call are within it; backends do not follow symlinks out of it.
+  // The subtree that the caller is confined to; "/" means no restriction. The caller must check that the paths of the
+  // call are within it. Backends only ensure that symlinks do not lead out of it.
+  // It is always a path in the tree of all mounts. For a mount at /local, a backend receives the path /local/a/f as
+  // /a/f, but receives the root /local/a unchanged.
   Path root;
   bool is_confined() const { return !root.view().is_root(); }
 

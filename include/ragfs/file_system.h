@@ -7,7 +7,8 @@
 // - Besides the errors that it lists, every method may return invalid_path, permission_denied, read_only, full, io,
 //   network, timeout (ctx.deadline) and internal. A storage failure never appears as not_found or an empty result.
 // - A mutation that fails may have been applied in whole or in part. After timeout or network, it may be applied later.
-// - A backend, and any wrapper between a backend and the cache, must return ResultFlags; see flags_of().
+// - A backend, and any wrapper between a backend and the cache, must return ResultFlags (error.h). They tell the cache
+//   that a path was aliased or that a mutation may still take effect. flags_of() and add_flags() access them.
 // Thread safety: all methods may be called concurrently. A call blocks the caller's thread until it is complete.
 #pragma once
 
@@ -123,8 +124,8 @@ class FlaggedResult : public Result<T> {
   ResultFlags flags_;  // on success; an Error has its own
 };
 
-// flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. There are no
-// overloads for a FlaggedResult that was converted to a plain Result, because that drops the flags of a success.
+// flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. Converting a
+// FlaggedResult<T> to Result<T> drops the flags of a success, so there are deliberately no overloads for such a result.
 ResultFlags flags_of(const Result<Bytes>& result);  // none on success: the result of read() is never cached
 ResultFlags flags_of(const Result<FileContent>& result);
 ResultFlags flags_of(const Result<FileInfo>& result);

@@ -1,6 +1,6 @@
 // ClientMounts: mount() and unmount() of the Python module, with the checks, warnings and errors of upstream RAGFS.
 //
-// The Instance builds the mounts.
+// This class converts arguments and errors. Instance::attach() builds the layers of a mount.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -40,13 +40,14 @@ class ClientMounts {
  private:
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
+  // Starts the cache if necessary, adds the mount to the Instance and logs its warnings. Returns the same as mount().
   ClientResult<std::string> attach(const OpenedMount& mount);
 
   Instance& instance_;
   const Options& options_;
   const PathResolver resolver_;
-  const bool encrypts_;
-  std::atomic<bool> caches_;
+  const bool encrypts_;       // the client has keys, so all mounts except control backends are encrypted
+  std::atomic<bool> caches_;  // new mounts request caching
 };
 
 }  // namespace ragfs::openviking

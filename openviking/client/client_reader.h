@@ -18,7 +18,7 @@ namespace ragfs::openviking {
 enum class SortBy : uint8_t { none, name, mtime };
 
 struct ListOptions {
-  uint64_t offset = 0;
+  uint64_t offset = 0;  // number of entries to skip, after sorting
   std::optional<uint64_t> limit;
   SortBy sort_by = SortBy::none;
   bool descending = false;
@@ -26,7 +26,7 @@ struct ListOptions {
 
 struct TreeQuery {
   TreeOptions options;
-  uint64_t offset = 0;
+  uint64_t offset = 0;  // number of entries to skip, after sorting and filtering; options.node_limit applies last
   SortBy sort_by = SortBy::none;
   bool descending = false;
   bool directories_only = false;
@@ -37,9 +37,10 @@ class ClientReader {
   explicit ClientReader(const Instance& instance) : instance_(instance), table_(instance.table()), resolver_(table_) {}
 
   // The try_ methods are served only from this process's memory and never block, so the caller may hold the GIL.
+  // If one returns nullopt or false, the caller must use the blocking method, which also reports any error.
   std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
-  // Passes the entries of tree() to `sink`. If it returns false, `sink` was not called.
+  // Passes the entries of tree() to `sink`. If try_tree() returns false, `sink` was not called.
   bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
 
   ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
@@ -54,11 +55,12 @@ class ClientReader {
   // One result per path, the same as from read() or stat().
   std::vector<ClientResult<Bytes>> read_many(const Context& ctx, std::span<const std::string> paths);
   std::vector<ClientResult<FileInfo>> stat_many(const Context& ctx, std::span<const std::string> paths);
+  // Lists a directory together with the abstracts of its subdirectories (agent_listing.h).
   ClientResult<std::vector<AgentEntry>> list_with_abstracts(const Context& ctx, std::string_view path,
                                                             const AgentListingOptions& options);
 
  private:
-  // Returns false if `path` cannot be served from the cache.
+  // Fills in `location`. Returns false if caching is off, or if `path` is invalid or on a control backend.
   bool resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location);
   // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
   template <typename T, typename Batch>

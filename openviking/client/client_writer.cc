@@ -1,3 +1,11 @@
+// Many steps here only select the exception that upstream raises (tests/python/oracle_calls.json records examples).
+//
+// Upstream creates missing parent directories as a side effect of writing a lock file. Two steps reproduce that:
+// - ClientLocks::hold() creates them if it writes a lock file. With the `memory` lock provider it creates only the
+//   directory markers of an object store. With a lock in Redis or a caller's lease it creates nothing.
+// - If the mutation then fails with not_found, with_parents() or rename() creates the parents and retries it.
+// A removal, and a rename or copy without a valid source, must leave no new directories behind, so they call hold()
+// with `make_parents` false.
 #include "openviking/client/client_writer.h"
 
 #include <fmt/format.h>
@@ -16,13 +24,14 @@ std::unexpected<ClientError> not_found_error(std::string_view path) {
   return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
 }
 
-// For a stat whose other errors are ignored: the next request to a silent backend would wait just as long again.
+// Callers ignore the errors of a preliminary stat, except a timeout: their next request would wait just as long.
 bool timed_out(const Result<FileInfo>& info) { return !info && info.error().code == ErrorCode::timeout; }
 
 std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
   return std::unexpected(to_client_error(info.error(), "", ClientOp::stat));
 }
 
+// Whether an operation creates missing parent directories. Upstream creates none if automatic locks are disabled.
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace
@@ -44,14 +53,15 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto guard = locks_.hold(ctx, {{&location, false}});
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto written = with_parents(ctx, location, [&] {
     return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
   });
   if (written) return data.size();
-  // Upstream's encryption, unlike its localfs, has an exception class for this.
-  const bool is_encrypted = location.mount.file_system->traits().reads_whole;
+  // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
+  // skips the translation to localfs's AGFSPluginError.
+  const bool is_encrypted = location.mount.file_system->traits().reads_whole;  // only EncryptedFileSystem sets it
   const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
   return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));
 }
@@ -59,7 +69,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::create, location); !resolved) return resolved;
-  auto guard = locks_.hold(ctx, {{&location, false}}, ClientOp::create);
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create);
   if (!guard) return std::unexpected(std::move(guard.error()));
   return to_client_result(
       with_parents(ctx, location, [&] { return location.mount.file_system->create(ctx, location.in_mount()); }),
@@ -68,15 +78,18 @@ ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view pat
 
 ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& location) {
   if (is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
-  auto guard = locks_.hold(ctx, {{&location, false}});
+  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   FileSystem& fs = *location.mount.file_system;
   return to_client_result(with_parents(ctx, location, [&] { return fs.touch(ctx, location.in_mount()); }), location,
                           ClientOp::touch);
 }
 
+// As in upstream, a directory is reported as "is a directory", and a file that cannot be created as "not found".
+// queuefs is exempt from both. It accepts its control files and rejects all other paths with its own errors.
 ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
   ResolvedPath location;
+  // ClientOp::read reports an invalid name as "not found". It allows lock file names, which lock_and_touch() rejects.
   if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
   const auto info = location.mount.file_system->stat(ctx, location.in_mount());
   if (timed_out(info)) return timeout_error(info);
@@ -114,13 +127,14 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
     return not_found_error(path);
   }
   const bool is_control = location.mount.file_system->traits().control;
+  // A missing file is reported at once, without waiting for its lock.
   if (!recursive && !is_control) {
     const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
     if (timed_out(existing)) return timeout_error(existing);
     if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
-  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, false);
+  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, /*make_parents=*/false);
   if (!guard) return std::unexpected(std::move(guard.error()));
   Result<void> removed = path_locks_.remove(table_, ctx, location.path, recursive);
   // Upstream names the path as the caller wrote it.
@@ -137,9 +151,12 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
   const bool crosses_mounts = source.mount.path != target.mount.path;
+  // A rename across mounts always fails. Upstream locks first, so a lock error takes precedence and the main check
+  // follows hold(). A source in a control backend is never locked, so that case fails without locking the target.
   if (crosses_mounts && source.mount.file_system->traits().control) {
     return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
+  // A directory is locked with its subtree. Missing parents are created only if the source exists.
   auto guard = locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, ClientOp::rename, source_info.has_value());
   if (!guard) return std::unexpected(std::move(guard.error()));
   if (crosses_mounts) {
@@ -177,7 +194,9 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   const auto info = source.mount.file_system->stat(ctx, source.in_mount());
   if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
-  auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, is_file);
+  auto guard = locks_.hold(ctx, {{&target, /*tree=*/false}}, ClientOp::copy, /*make_parents=*/is_file);
+  // The source is not a file, and locking failed because the target's parent is missing. Report the source's error,
+  // because the copy would have created that parent.
   if (!guard && !is_file && guard.error().type == "AGFSNotFoundError") {
     const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.in_mount().text())} : info.error();
     return std::unexpected(to_client_error(error, source.plugin(), ClientOp::other));
@@ -185,6 +204,8 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto copied = table_.copy(ctx, source.path, target.path);
   if (copied) return true;
+  // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
+  // AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for a target directory.
   const bool is_source_error = copied.error().message == source.in_mount().text();
   return std::unexpected(
       to_client_error(copied.error(), source.plugin(), is_source_error ? ClientOp::other : ClientOp::copy));
@@ -215,7 +236,7 @@ ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context
     if (auto resolved = resolver_.resolve(text, ClientOp::write, part); !resolved) {
       return std::unexpected(std::move(resolved.error()));
     }
-    targets.push_back({&part, false});
+    targets.push_back({&part, /*tree=*/false});
   }
   auto guard = locks_.hold(ctx, targets);
   if (!guard) return std::unexpected(std::move(guard.error()));

@@ -31,6 +31,8 @@ std::unexpected<ClientError> bad_config(const std::string& text) { return fail_w
 std::unexpected<ClientError> bad_cache(const std::string& text) { return bad_config("Invalid cache config: " + text); }
 std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
 
+// The error has no exception class, because the caller uses only its message. The message matches upstream's,
+// which ends with the text of a Rust std::io::Error: "No such file or directory (os error 2)".
 ClientResult<std::string> read_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   if (!file) return fail_with("", fmt::format("{}: {} (os error {})", path, ::strerror(errno), errno));
@@ -39,6 +41,7 @@ ClientResult<std::string> read_file(const std::string& path) {
   return text.str();
 }
 
+// "memory" is an alias of the provider "embedded".
 std::string provider_name(const std::string& name) { return name == "memory" ? "embedded" : name; }
 
 // Reads section[key] into `out`, unless it is absent or null. Returns false if it has the wrong type.
@@ -92,7 +95,7 @@ ClientResult<void> parse_redis(const Json& redis, Options& options) {
     }
   }
   RedisSection& out = cache.redis;
-  int64_t command_timeout_ms = 20;
+  int64_t command_timeout_ms = 20;  // the default of operation_timeout_ms for Redis
   const bool valid = read_field(redis, "mode", out.mode) && read_field(redis, "endpoints", out.endpoints) &&
                      read_field(redis, "username", out.username) && read_field(redis, "password", out.given_password) &&
                      read_field(redis, "password_env", out.password_env) &&
@@ -126,6 +129,8 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
     dynamic.erase("library");
     options.config.cache.dynamic = {.library = library,
                                     .given_params = dynamic.dump(-1, ' ', false, Json::error_handler_t::replace)};
+    // A deleted value can reappear in this provider (dynamic_provider.h), so each invalidation record is kept until the
+    // value has expired. That requires a TTL. For Redis, parse_redis() reads the TTL from the provider's parameters.
     options.config.cache.default_ttl_seconds = kOpenVikingTtlSeconds;
   } else if (provider != "redis" && std::ranges::count(known_providers(), provider_name(provider)) == 0) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
@@ -137,6 +142,8 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
   return {};
 }
 
+// Parses a cache section in the constructor's layout. The parameters of a provider are under the provider's name:
+//   {"enabled": true, "max_file_size_bytes": 1024, "provider": "redis", "redis": {...}}
 ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!section.is_object()) return bad_cache("binding cache config must be an object");
   if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
@@ -158,6 +165,8 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "bypass_prefixes", options.bypass_prefixes)) {
     return bad_cache("bypass_prefixes must be an array of strings");
   }
+  // Each prefix applies twice. ClientMounts appends options.bypass_prefixes to every mount point, and the cache treats
+  // config.cache.bypass_prefixes as absolute paths.
   options.bypass_prefixes = normalize_bypass_prefixes(options.bypass_prefixes);
   options.config.cache.bypass_prefixes = options.bypass_prefixes;
   const bool uses_provider = options.cache_enabled || runtime_enabled;
@@ -183,6 +192,7 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
 // About 30 years. Longer times mean "never" and would overflow the nanosecond clock.
 constexpr double kMaxLockSecs = 1e9;
 
+// `has_cache`: a cache section exists. The lock provider "cache" needs it for the Redis settings.
 ClientResult<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
   constexpr std::array<std::string_view, 3> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs"};
@@ -228,6 +238,7 @@ ClientResult<void> parse_encryption(const Json& section, Options& options) {
   if (!section.contains("provider_type") || !section["provider_type"].is_number_integer()) {
     return bad_value("encryption.provider_type required");
   }
+  // provider_type is OpenViking's code for where the root key is kept (KeyRing's `key_source`).
   const auto source = section["provider_type"].get<int64_t>();
   if (source < 0) return fail_with("OverflowError", "number too small to fit in target type");
   if (source > UINT8_MAX) return fail_with("OverflowError", "number too large to fit in target type");
@@ -295,7 +306,7 @@ void warn_about_ov_conf(const Json& file, const Json& agfs, const std::string& p
   const auto is = [&](const char* section, const char* key, const char* value) {
     return agfs.contains(section) && agfs[section].contains(key) && agfs[section][key] == value;
   };
-  if (agfs.value("timeout", Json(10)) != 10) ignored("storage.agfs.timeout", "remove it");
+  if (agfs.value("timeout", Json(10)) != 10) ignored("storage.agfs.timeout", "remove it");  // 10 is the default
   const Json cache = file.value("cache", Json());
   if (!cache.is_object() || cache.empty()) return;
   const Json provider = cache.value("provider", Json("redis"));
@@ -309,6 +320,8 @@ void warn_about_ov_conf(const Json& file, const Json& agfs, const std::string& p
 
 // Reads from ov.conf the sections that are missing in `config`.
 ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Options& options) {
+  // Upstream's error names the first section that it reads from the file. That is pathlock, unless `config` already has
+  // that section.
   const char* section_name = config.contains("pathlock") ? "cache" : "PathLock";
   const auto text = read_file(path);
   if (!text) {
@@ -327,7 +340,7 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
         "storage.agfs.cachefs.backend=cache");
   }
   warn_about_ov_conf(file, agfs, path, options);
-  // Otherwise only the first worker process could write.
+  // Several worker processes need a shared cache. Otherwise the writer lock would let only the first of them write.
   const Json workers = file.value("/server/workers"_json_pointer, Json());
   options.config.cache.shared = has_several_workers(unquoted_text(workers));
   const bool has_cache = file.contains("cache") || config.contains("cache");
@@ -335,6 +348,8 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
   }
   if (config.contains("cache") || !file.contains("cache")) return {};
+  // ov.conf splits the cache settings: `cache` has "provider" and "params", and `storage.agfs.cachefs` has the rest.
+  // Merge them into the layout that parse_cache() takes. Files are cached if cachefs.backend is "cache".
   Json section = agfs.value("cachefs", Json::object());
   if (!file["cache"].is_object() || !section.is_object()) return bad_cache("cache and cachefs must be objects");
   section["enabled"] = section.value("backend", Json("")) == "cache";
@@ -345,13 +360,18 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   return parse_cache(section, options);
 }
 
-// Merges the YAML file that RAGFS_CONFIG names into `options`.
+// Merges the YAML file that RAGFS_CONFIG names into `options`. `has_service_name`: the namespace in `options` is
+// the constructor's service_name, so the file must not set a different one.
 ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
+  // load_overlay() returns the file's configuration, with OpenViking's values for the cache keys that the file omits
+  // (overlay.h has the rules). The result replaces options.config below. `enabled` tells load_overlay() whether
+  // OpenViking caches files; only then is OpenViking's provider the default for the file's cache section.
   options.config.cache.enabled = options.cache_enabled;
   auto file_config = load_overlay(path, options.config.cache);
   if (!file_config) return bad_config(fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
+  // Config::places holds the location of each key and section that appears in the YAML file.
   const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
   options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
   // The ragfs command reads the same variable, so one file may configure both.
@@ -372,6 +392,8 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   options.cache_enabled = file_config->cache.enabled;
   const bool sets_level = sets_key("log.level");
   options.config = std::move(*file_config);
+  // If the YAML file sets log.file, its log section replaces OpenViking's, including the level. If it sets only
+  // log.level, OpenViking's destination is kept.
   if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
   if (sets_level) options.log->level = options.config.log.level;
   if (options.keys != nullptr && options.config.encryption.given()) {
@@ -385,15 +407,19 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
 void warn_about_cache(Options& options) {
   const CacheConfig& cache = options.config.cache;
   const bool limited = cache.max_file_size_bytes != CacheConfig().max_file_size_bytes || !cache.bypass_prefixes.empty();
+  // If the YAML file has a cache section, the two values may come from that file instead of from OpenViking.
   if (limited && !options.cache_enabled && !options.config.places.contains("storage.agfs.cache")) {
     options.warnings.emplace_back(
         "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");
   }
   if (!options.has_redis()) return;
+  // Check OpenViking's own Redis settings, from before the merge with RAGFS_CONFIG. They count as enabled, because
+  // locks and queues may use them even if files are not cached.
   Config redis;
   redis.cache = *options.runtime;
   redis.cache.enabled = true;
   for (const UnusedKey& key : find_unused_keys(redis)) {
+    // The message begins with the key's path in the YAML file. OpenViking's keys do not have this prefix.
     options.warnings.push_back(key.message.substr(std::string_view("storage.agfs.").size()));
   }
 }

@@ -48,6 +48,7 @@ ClientResult<void> reject_lock_file(PathView within) {
 }
 
 ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) const {
+  // `text` is not a valid Path, so mount_of() cannot be used. Find the longest matching mount point by text.
   const Mount* best = nullptr;
   const std::vector<Mount> mounts = table_.mounts();
   for (const Mount& mount : mounts) {
@@ -60,6 +61,8 @@ ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) cons
     return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
   }
   const size_t prefix_size = best->path.text() == "/" ? 0 : best->path.text().size();
+  // The messages imitate upstream's. The operations below report the operating system's error; all others report that
+  // the path was not found.
   const char* action = op == ClientOp::write    ? "open file"
                        : op == ClientOp::create ? "create file"
                        : op == ClientOp::mkdir  ? "create directory"
@@ -73,6 +76,11 @@ ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) cons
                                                           : "File name too long (os error 36)"));
 }
 
+// Upstream removes the mount's prefix from the text without collapsing "//", and rejects a remainder that starts with
+// "//". The same exceptions are raised here (recorded in tests/python/oracle_calls.json). With a mount at /local:
+//   /local/d//f   is accepted as /local/d/f
+//   /local//d/f   AGFSInvalidPathError for "//d/f"
+//   //local/d/f   matches only a mount at "/": AGFSInvalidPathError if there is one, else AGFSMountPointNotFoundError
 ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const {
   const bool writes = op != ClientOp::read && op != ClientOp::list && op != ClientOp::stat && op != ClientOp::other;
   if (is_plain(raw)) {
@@ -86,6 +94,7 @@ ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, Reso
     if (!parsed) return reject(text, op);
     location.owned = parsed->text();
     location.path = PathView::from_normal(location.owned);
+    // Path::parse() collapses repeated slashes. Upstream rejects them at the start and directly after the mount path.
     if (text.starts_with("//")) {
       auto root = table_.mount_of(PathView());
       if (!root) return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));

@@ -1,4 +1,5 @@
 // Commands: the cache operations that OpenViking calls, with Redis semantics.
+// RedisCommands implements them on a Redis server, and ProviderCommands on any CacheProvider.
 //
 // OpenViking's cache protocol requires that a completed call is visible to every later call. The RAGFS coherence
 // protocol is not involved. Errors: those of the provider or the Redis server; invalid_argument for a value of the
@@ -38,7 +39,7 @@ class Commands {
   virtual Result<void> ping() = 0;
   virtual Result<void> close() = 0;
   virtual Result<std::optional<Bytes>> get(std::string_view key) = 0;
-  // Returns one element per key.
+  // Returns one element per key. As with MGET, a key that holds a list or a set counts as missing; get() fails on it.
   virtual Result<std::vector<std::optional<Bytes>>> get_many(Keys keys) = 0;
   // Returns false if the condition was not met.
   virtual Result<bool> set(std::string_view key, std::string_view value, const SetRule& rule) = 0;
@@ -46,6 +47,8 @@ class Commands {
   // Returns the number of keys that existed.
   virtual Result<uint64_t> erase(Keys keys) = 0;
   // Runs INCRBY or a set or list command and returns Redis's reply. words[0] is the command and words[1] the key.
+  // The caller (library.cc) must pass the right number of arguments, and keywords in upper case. ProviderCommands does
+  // not check either.
   virtual Result<RespValue> run(const Words& words) = 0;
   // Runs a Lua script.
   virtual Result<RespValue> run_script(std::string_view /*source*/, Keys /*keys*/, const Words& /*arguments*/) {

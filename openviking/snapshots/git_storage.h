@@ -1,7 +1,7 @@
 // GitStorage: holds the git objects and refs of one account, in a local directory or in S3.
 //
 // Both use upstream's layout (docs/formats.md). Only an object or a ref that is known not to exist is reported as
-// missing. Every other failure is a RuntimeError.
+// missing. Every other failure is a RuntimeError. Errors are named after the Python exceptions that they become.
 // Thread-safety: use an object from one thread only. Several objects, also in different processes, may share the data.
 #pragma once
 
@@ -32,9 +32,10 @@ class GitStorage {
  public:
   virtual ~GitStorage() = default;
 
-  // Returns the objects in the order of `oids`. Errors: AGFSNotFoundError; those of decode_loose_object().
+  // Returns the objects in the order of `oids`. `max_bytes` limits the uncompressed size of each object.
+  // Errors: AGFSNotFoundError; those of decode_loose_object().
   virtual ClientResult<std::vector<GitObject>> read_objects(std::span<const Oid> oids, uint64_t max_bytes) = 0;
-  // Replaces a damaged copy of an object.
+  // Stores the objects, which may already exist; a damaged copy is replaced. They may not be durable until swap_ref().
   virtual ClientResult<void> write_objects(std::span<const LooseObject> objects) = 0;
   // Returns the IDs that start with `prefix`, which has at least two digits.
   virtual ClientResult<std::vector<Oid>> find_objects(const std::string& prefix) = 0;
@@ -43,6 +44,7 @@ class GitStorage {
   virtual ClientResult<std::optional<Oid>> read_ref(const std::string& ref) = 0;
   // Atomically moves or creates `ref`. The written objects are durable before it moves, and the ref is durable before
   // this returns. Errors: GitConcurrentCommitError if the ref is no longer at `before`.
+  // If `before` is nullopt, the ref must not exist yet.
   virtual ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) = 0;
 
  protected:
@@ -51,6 +53,7 @@ class GitStorage {
   // Parses the contents of the ref file `where`.
   static ClientResult<std::optional<Oid>> parse_ref(std::string_view text, std::string_view where);
 
+  // The errors that both implementations return. The type is the name of a Python exception class.
   static std::unexpected<ClientError> object_not_found(const Oid& oid);
   static std::unexpected<ClientError> ref_store_error(std::string_view text);
   static std::unexpected<ClientError> ref_moved(const std::string& ref, const std::optional<Oid>& expected,

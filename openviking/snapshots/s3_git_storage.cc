@@ -42,7 +42,7 @@ class S3GitStorage final : public GitStorage {
     std::vector<s3::Bucket::Put> puts;
     for (const LooseObject& object : objects)
       puts.push_back({key_prefix_ + object_path(object.oid), object.stored, {}});
-    TrackedCall call{ctx_};
+    TrackedCall call{ctx_};  // its unknown-outcome flag is unused, because a late write stores the same content
     for (const s3::Bucket::PutResult& put : bucket_.put_many(call, puts)) {
       if (!put) return object_store_error(put.error().text());
     }
@@ -77,6 +77,8 @@ class S3GitStorage final : public GitStorage {
       return ref_store_error(fmt::format("the S3 server returned no ETag for {}, so it cannot be moved safely", ref));
     }
     TrackedCall call{ctx_};
+    // `put` holds nullopt if the precondition failed. The write IDs let the bucket recognize its own write after a lost
+    // response (s3::kWriteIdHeader).
     const auto put = bucket_.put(call, key_prefix_ + ref, after + "\n",
                                  {.only_new = !before, .only_if_etag = meta.etag, .write_ids = meta.write_ids});
     if (put && *put) return {};

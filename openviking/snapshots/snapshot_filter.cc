@@ -26,7 +26,8 @@ std::string_view strip_whitespace(std::string_view line) {
   return line.substr(0, line.find_last_not_of(kWhitespace) + 1);
 }
 
-// Translates a gitignore pattern without its trailing '/' into a glob over the whole path.
+// Translates a gitignore pattern without its trailing '/' into a glob over the whole path. A pattern with a '/' is
+// anchored at the root; any other matches at every depth. A leading '/' can stay: GlobPattern ignores empty components.
 std::string glob_of_rule(std::string_view rule) {
   std::string glob = rule.contains('/') ? "" : "**/";
   for (size_t i = 0; i < rule.size(); ++i) {
@@ -67,6 +68,8 @@ ClientResult<SnapshotFilter> SnapshotFilter::parse(std::string_view text) {
 bool SnapshotFilter::is_built_in_exclusion(std::string_view file) {
   const std::string_view top = file.substr(0, file.find('/'));
   const std::string_view name = file.substr(file.rfind('/') + 1);
+  // The leading '/' lets the substring tests match the first component too. Unlike is_internal_name(name), the test for
+  // ".path.ovlock" also matches ancestors, and names that only start with it.
   const std::string absolute = fmt::format("/{}", file);
   return std::ranges::find(kWorkAreas, top) != kWorkAreas.end() || name == kAbstractName || name == kOverviewName ||
          is_internal_name(name) || name.ends_with(".faiss") || name.ends_with(".index") ||

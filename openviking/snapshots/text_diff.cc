@@ -19,7 +19,7 @@ namespace {
 
 constexpr size_t kContextLines = 3;
 constexpr size_t kMaxLinesPerComparison = 4'096;  // of both texts together; about 20 ms in the worst case
-constexpr uint64_t kMaxDiffTimeoutMs = 1'000'000'000;
+constexpr uint64_t kMaxDiffTimeoutMs = 1'000'000'000;  // keeps the deadline in nanoseconds from overflowing
 
 using Lines = std::vector<std::string_view>;  // each with its terminator
 
@@ -62,11 +62,13 @@ class LineComparison {
       Region region = pending.back();
       pending.pop_back();
       const bool expired = deadline_.expired() || is_interrupted();
+      // Trimming shrinks a region that is about to be split or reported as replaced. libgit2 gets a small one whole.
       if (expired || !is_small(region)) trim_common_lines(region);
       if (expired || region.before.size() == 0 || region.after.size() == 0) {
         add_change(region);
       } else if (!is_small(region)) {
         const auto [in_before, in_after] = split_point(region);
+        // `pending` is a stack. The earlier part is pushed last, so that the changes are found in order.
         pending.push_back({{in_before, region.before.end}, {in_after, region.after.end}});
         pending.push_back({{region.before.begin, in_before}, {region.after.begin, in_after}});
       } else if (auto compared = compare(region); !compared) {
@@ -107,7 +109,7 @@ class LineComparison {
       found->second.position_after = i;
     }
     std::vector<std::pair<size_t, size_t>> points;
-    const size_t margin = a.size() / 8;
+    const size_t margin = a.size() / 8;  // a split near either end would barely shrink the larger part
     for (size_t i = a.begin + margin + 1; i < a.end - margin; ++i) {
       const Occurrences& line = lines[before_[i]];
       if (line.count_before == 1 && line.count_after == 1) points.emplace_back(i, line.position_after);
@@ -118,7 +120,8 @@ class LineComparison {
     return points[points.size() / 2];
   }
 
-  // libgit2 ends lines only at "\n". Other lines get one, after a byte that UTF-8 does not contain.
+  // libgit2 ends lines only at "\n", so one is appended to every other line. The byte 0xff, which UTF-8 does not
+  // contain, keeps such a line distinct from one that already ended in "\n".
   static std::string join_for_libgit2(const Lines& lines, LineRange range) {
     std::string text;
     for (size_t i = range.begin; i < range.end; ++i) {

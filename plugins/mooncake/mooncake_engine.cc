@@ -25,7 +25,9 @@ struct ragfs_engine_v1_handle {
   size_t replicas = 1;
   std::string segment;    // preferred segment (the memory that one client contributes to the store); "" = any
   bool soft_pin = false;  // evict preferred values last
+  // An erased or overwritten value can reappear, as it can when a segment offloads to an SSD.
   bool may_resurrect = false;
+  // The region passed to register_memory(), which contains the buffers of all items.
   void* registered = nullptr;
   std::atomic<bool> incarnation_stale{true};  // the master may have restarted and lost all objects
   std::atomic<bool> unreachable{false};  // the last call failed to reach the master; another would block for seconds
@@ -62,6 +64,7 @@ void set_result(Handle& handle, Item& item, int64_t code) {
   if (handle.unreachable) handle.incarnation_stale = true;
   item.status = status_of(code);
   item.engine_code = static_cast<int32_t>(std::min<int64_t>(code, 0));
+  // The statuses up to TOO_SMALL (OK, MISS and TOO_SMALL) are not failures.
   if (item.status > RAGFS_ENGINE_TOO_SMALL) last_failure = "the store returned error " + std::to_string(code);
 }
 
@@ -203,6 +206,8 @@ int64_t put_one(Handle& handle, const Item& item, const char* key, Clock::time_p
   }
 }
 
+// put_many() and erase_many() stop retrying after 80 % of the timeout, which leaves time to send the reply. They report
+// UNAVAILABLE for a code that status_of() maps to MISS, because the engine interface allows MISS only for a get.
 void put_many(Handle* handle, Item* items, size_t count, int64_t timeout_ms) {
   last_failure.clear();
   const Clock::time_point deadline = Clock::now() + std::chrono::milliseconds(timeout_ms) * 4 / 5;
@@ -247,6 +252,8 @@ std::string current_incarnation(Handle& handle) {
   return handle.incarnation;
 }
 
+// The store is healthy if the master responds and the incarnation key exists or can be stored again.
+// mooncake_store_is_exist() returns 1 if the key exists, 0 if it is absent, and a negative error code otherwise.
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
   const int code = mooncake_store_is_exist(handle->store, kIncarnationKey);
@@ -262,6 +269,7 @@ void incarnation(Handle* handle, char* out, size_t out_size) {
 }
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
+// The two null entries are the optional functions put_if_absent_tx and warning (ragfs_engine_v1.h).
 constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     sizeof(ragfs_engine_v1),
                                     "mooncake",

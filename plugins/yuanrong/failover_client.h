@@ -4,6 +4,8 @@
 // therefore calls start_failover(). Destroying an SDK client takes seconds if its worker is dead and blocks while the
 // worker is suspended, so replaced clients are destroyed on detached threads. Clients of failed failover attempts are
 // destroyed on the failover thread instead, which bounds the number of threads.
+//
+// probe(), incarnation() and shut_down() require that connect() has succeeded and shut_down() has not been called.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -29,6 +31,7 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
 
   // Connects to the first reachable worker. If there is none, returns the status of the last attempt.
   datasystem::Status connect();
+  // The current worker's client. nullptr until connect() succeeds, and after shut_down().
   std::shared_ptr<datasystem::KVClient> client() const;
   // Checks the worker with a get of an absent key. Takes at most the SDK's request timeout.
   datasystem::Status probe() const;
@@ -50,7 +53,7 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   mutable std::mutex mutex_;  // guards the members below
   std::shared_ptr<datasystem::KVClient> client_;
   size_t current_index_ = 0;
-  mutable std::string last_incarnation_;
+  mutable std::string last_incarnation_;  // returned by incarnation() if the SDK cannot report the worker's ID
 };
 
 }  // namespace ragfs::yuanrong

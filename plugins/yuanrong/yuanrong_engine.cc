@@ -1,7 +1,11 @@
 // The engine plugin for openYuanrong DataSystem, using the KVClient of its C++ SDK.
 //
-// A key keeps the write mode that it was created with, so all keys use NONE_L2_CACHE_EVICT, which lets a full worker
-// evict them. Calls ignore their own timeout; they are bounded by the SDK's request_timeout_ms.
+// A worker is a DataSystem server process, which holds values in its memory. All keys use the write mode
+// NONE_L2_CACHE_EVICT, which lets a full worker evict them. The mode is not configurable: a key keeps the mode that it
+// was created with, and keys that cannot be evicted would make a full worker fail writes.
+//
+// Calls ignore their `timeout_ms` argument; they are bounded by the SDK's request_timeout_ms.
+// include/ragfs/ragfs_engine_v1.h specifies the functions of kTable.
 #include <dlfcn.h>
 #include <sys/stat.h>
 
@@ -97,7 +101,7 @@ std::vector<WorkerAddress> parse_addresses(const std::string& text, Options& opt
 // The SDK reads these variables when its first client is created. Existing values are kept.
 void configure_sdk_logging(const std::string& log_dir) {
   if (!log_dir.empty()) ::setenv("DATASYSTEM_CLIENT_LOG_DIR", log_dir.c_str(), 0);
-  ::setenv("DATASYSTEM_MIN_LOG_LEVEL", "2", 0);
+  ::setenv("DATASYSTEM_MIN_LOG_LEVEL", "2", 0);  // errors and fatal errors only
   ::setenv("DATASYSTEM_LOG_MONITOR_ENABLE", "false", 0);
 }
 
@@ -130,7 +134,7 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
       copy_string("etcd at " + etcd + ": " + found.ToString(), error, error_size);
       return RAGFS_ENGINE_UNAVAILABLE;
     }
-    addresses.clear();
+    addresses.clear();  // FailoverClient uses service discovery only if it has no addresses
   }
   auto connection = std::make_shared<FailoverClient>(connect, std::move(addresses));
   if (const Status done = connection->connect(); !done.IsOk()) {
@@ -254,6 +258,7 @@ void incarnation(Handle* handle, char* out, size_t out_size) {
 }
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
+// There is at most one warning (number 0). It concerns the loaded SDK's version.
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   // Finds the file of the loaded SDK from the address of one of its functions.
   Dl_info sdk{};
@@ -270,7 +275,7 @@ constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     create,
                                     destroy,
                                     abilities,
-                                    nullptr,
+                                    nullptr,  // register_memory
                                     get_many,
                                     put_many,
                                     erase_many,

@@ -28,7 +28,7 @@ class SystemFiles final : public PosixFiles {
   int openat2(int dir_fd, const char* path, int flags, mode_t mode, uint64_t resolve) override {
     struct open_how how = {};
     how.flags = static_cast<uint64_t>(static_cast<unsigned>(flags));
-    how.mode = (flags & O_CREAT) != 0 ? mode : 0;
+    how.mode = (flags & O_CREAT) != 0 ? mode : 0;  // unlike openat, openat2 rejects a mode that it does not use
     how.resolve = resolve;
     return static_cast<int>(or_negated_errno(::syscall(SYS_openat2, dir_fd, path, &how, sizeof(how))));
   }
@@ -47,7 +47,8 @@ class SystemFiles final : public PosixFiles {
     return or_negated_errno(::copy_file_range(fd_in, offset_in, fd_out, nullptr, size_bytes, 0));
   }
 
-  // glibc's fstat() resolves an empty path, which accounts for a third of the cost of the stat in an uncached read.
+  // Makes the system call directly. glibc implements fstat() as fstatat(fd, "", AT_EMPTY_PATH), and the kernel's
+  // handling of that empty path accounts for a third of the cost of the stat in an uncached read.
   int fstat(int fd, struct stat* out) override {
     return or_negated_errno(static_cast<int>(::syscall(SYS_fstat, fd, out)));
   }

@@ -38,7 +38,7 @@ class CachedFileSystem final : public FileSystem {
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return reads_.try_read(ctx, path); }
   Result<FileContent> read_file(const Context& ctx, PathView path) override { return reads_.read_file(ctx, path); }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return reads_.read_dir(ctx, path, true);
+    return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return reads_.stat(ctx, path); }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return reads_.try_stat(ctx, path); }
@@ -105,6 +105,8 @@ class CachedFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
     return writes_.copy(ctx, from, to);
   }
+  // These two run the items as one batch if WritePath::should_batch() allows it, and otherwise one by one. Copies that
+  // depend on each other always run one by one.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
@@ -130,7 +132,7 @@ class CachedFileSystem final : public FileSystem {
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }
 
-  // Loads the hot keys (the most frequently read entries) on the prefetch threads, if there are any.
+  // Loads the hot keys (the most frequently read entries) on the prefetch threads. No effect if prefetching is off.
   void warm_in_background();
   // Stops prefetching for this mount and waits for running tasks. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);
@@ -151,7 +153,7 @@ class CachedFileSystem final : public FileSystem {
   BatchReader batches_;
   TreeWalker walker_;
   CacheWarmer warmer_;
-  const ForkGuard fork_guard_;
+  const ForkGuard fork_guard_;  // turns the cache off in a child of fork()
 };
 
 }  // namespace ragfs

@@ -47,6 +47,7 @@ bool Verifier::is_sample_due() const {
   return ++hits % sample_one_in_ == 0;
 }
 
+// For a non-blocking hit, which cannot read the backend. If a sample is due, the next sample_hit() takes it.
 bool Verifier::defer_sample() {
   if (!is_sample_due()) return false;
   sample_deferred_.store(true);
@@ -96,6 +97,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
       }
     }
     if (matches) continue;
+    // One invalidation of the directory's subtree covers its listing and all files that differed.
     if (Result<void> invalidated = writes_.invalidate(ctx, directory); !invalidated) return invalidated;
   }
   return {};

@@ -22,11 +22,13 @@ Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView fro
       existing.error().code != ErrorCode::permission_denied) {
     return std::unexpected(existing.error());
   }
+  // A directory cannot be placed inside itself, and the root has no name to append.
   if (!existing || !existing->is_dir() || from == to || from.is_root()) return Path(to);
   return Path::join(to, from.name());
 }
 
-// An interrupted move has already created `to`. Repeating the command must not move the rest to a path inside it.
+// Like resolve_target(), but returns `to` itself if the command repeats an interrupted move. On localfs and s3fs, a
+// move may take several steps. An interrupted one has already created `to`, and the rest must not go to a path inside.
 Result<Path> resolve_move_target(Instance& instance, const Context& context, PathView from, PathView to) {
   Result<Path> target = resolve_target(instance.fs(), context, from, to);
   const Result<Mount> mount = instance.table().mount_of(from);

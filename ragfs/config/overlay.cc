@@ -28,10 +28,13 @@ class CacheMerger {
     if (out_.provider == "redis") merge_redis(out_.redis, openviking_.redis);
     if (out_.provider != "dynamic") return;
     merge("dynamic.library", out_.dynamic.library, openviking_.dynamic.library);
+    // OpenViking passes its parameters as text (given_params), which overrides params_file. They are therefore copied
+    // only if the file does not set params_file.
     merge("dynamic.params_file", out_.dynamic.given_params, openviking_.dynamic.given_params);
   }
 
  private:
+  // Whether the file sets this cache key. Config::places has an entry for each key that the parser found.
   bool is_set(const std::string& key) const { return file_.places.contains("storage.agfs.cache." + key); }
 
   template <typename T>
@@ -49,7 +52,7 @@ class CacheMerger {
     merge("redis.pool_size", out.pool_size, from.pool_size);
     merge("redis.connect_timeout_ms", out.connect_timeout_ms, from.connect_timeout_ms);
     merge("redis.tls_insecure_skip_verify", out.tls_insecure_skip_verify, from.tls_insecure_skip_verify);
-    // The sources of one password count as one key.
+    // If the file sets any source of a password, none of OpenViking's sources for that password is used.
     if (!is_set("redis.password_env") && !is_set("redis.password_file")) {
       out.password_env = from.password_env;
       out.given_password = from.given_password;

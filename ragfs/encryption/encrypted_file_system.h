@@ -32,7 +32,8 @@ enum class KeyRule : uint8_t {
 
 class EncryptedFileSystem final : public FileSystemWrapper {
  public:
-  // Checks that the storage is not in use without encryption, and creates the guard file if it is missing.
+  // Checks that the storage is not in use without encryption, and creates the guard file if it is missing. Only storage
+  // without a guard file is searched for unencrypted files, so files that are added later are not detected.
   // Errors: config (the storage has unencrypted files, or uses another root key); those of `inner`.
   static Result<std::shared_ptr<EncryptedFileSystem>> open(std::shared_ptr<FileSystem> inner,
                                                            std::shared_ptr<const KeyRing> keys, KeyRule rule);

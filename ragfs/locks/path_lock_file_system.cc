@@ -47,7 +47,7 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
                                                              std::span<const PathLockRequest> requests,
                                                              bool make_parents) {
-  // Lock files are written without the caller's root, so a symlink that leaves the root must be rejected first.
+  // Writes of lock files are not confined to ctx.root, so stat() must first reject a symlink that leaves that root.
   for (const PathLockRequest& request : requests) {
     if (!ctx.is_confined() || request.path == ctx.root.view()) continue;
     auto parent = inner_->stat(ctx, request.path.parent());
@@ -73,6 +73,7 @@ FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
+  // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
   return locks_->remove(*inner_, ctx, path, /*recursive=*/false);
 }
 
@@ -99,6 +100,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
   const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
   if (guard) return inner_->write_many(ctx, items);
+  // FileSystem::write_many() calls this class's write() for each item, so each item is locked and fails separately.
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
 
@@ -136,7 +138,8 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  // The rename also moves the lock files inside `from`. `removal` keeps their locks valid meanwhile.
+  // The rename also moves the lock files inside `from`. While `removal` exists, their locks stay valid but are not
+  // renewed, because a renewal could recreate a lock file at its old path.
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
   FlaggedResult<void> renamed = inner_->rename(ctx, from, to);

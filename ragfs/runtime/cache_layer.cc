@@ -48,8 +48,9 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
-// Adds the identities of the storage that contains the mount's (parent directories, shorter S3 prefixes), and the local
-// directories on which writer locks are taken.
+// Sets the two fields of `use` that the writer lock needs (identity_lock.h). `enclosing` receives the identities of the
+// parent directories or shorter S3 prefixes. Another process may mount one of those and reach the same files, so its
+// lock must conflict with this mount's. `directories` receives the local directories on which the lock is set.
 void add_location(const OpenedMount& mount, BackendUse& use) {
   const MountConfig& config = *mount.config;
   std::error_code error;
@@ -61,13 +62,15 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
       use.enclosing.push_back(hash64(outer.identity));
       if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
     }
-    // A process without statx knows this directory by another identity. The two must still see each other's locks.
+    // A local identity includes the directory's birth time. A process without statx(2) cannot read that time, and so
+    // computes another identity. Treat it as an enclosing identity, so that the two processes' locks still conflict.
     if (const std::string alias = identity_without_birth_time(use.identity); alias != use.identity) {
       use.enclosing.push_back(hash64(alias));
       use.directories[use.enclosing.back()] = directory;
     }
   }
-  // Never the database file itself: closing any descriptor of it would drop SQLite's POSIX locks.
+  // Set the writer lock on the database's directory, not on the file. Closing any descriptor of the file would release
+  // the POSIX locks that SQLite holds on it.
   if (config.type == "sqlfs" && use.identity.starts_with("sqlite:") && !use.process_local) {
     use.directories[hash64(use.identity)] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
   }
@@ -153,6 +156,12 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
   return layer;
 }
 
+// The result of taking the writer lock decides how a mount that wants the cache uses it:
+// - Exclusive lock: hits are served without a backend call.
+// - Shared lock (`access->shared`): other processes may write the backend, so every hit is revalidated. The cause is
+//   `cache.shared`, another process with a shared lock, or a lock that other writers might not see (`lock_problem`).
+//   A mount with `revalidate_ms` revalidates by age instead, and does not count as shared.
+// - No lock (`lock_conflict`): another process holds it exclusively. The mount is read-only and not cached.
 Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                                      std::vector<std::string>& warnings) {
   BackendUse use = describe_backend(mount);
@@ -179,9 +188,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   }
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // `shared` means that other processes write the backend, so hits must be revalidated. The first mount of an identity
-  // decides this for all: get() registers `config.use` only for a new identity. If this mount needs revalidation and
-  // the first one did not, this mount is not cached.
+  // The first mount of an identity sets `shared` for all its mounts: get() stores `config.use` only for a new identity.
+  // If this mount is shared and the first was not, its hits would not be revalidated, so it is not cached.
   const bool already_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
   cached = access->enabled && (already_shared || !access->shared);
   if (wants_cache && !access->lock_conflict.empty()) {
@@ -197,11 +205,14 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   }
   config.enabled = cached;
   auto wrapped = std::make_shared<CachedFileSystem>(mount.backend, ProcessCache::share_domain(process_), config);
+  // The constructor has registered the identity. If it contains another mounted identity, or lies inside one, a file
+  // has two keys and a write would invalidate only one of them. Both are then bypassed (overlapping_roots.h).
   if (cached && !wrapped->enabled()) {
     warnings.push_back(fmt::format(
         "{}: overlaps a mount of another client in this process; the overlapping mounts are not cached", path.text()));
     cached = false;
   }
+  // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   const bool restored =
       cached && process_->restore_hot_keys(*process_->domain().backends().get(use.identity, config.use));
   if (restored && config_.warm_on_start) wrapped->warm_in_background();
@@ -312,6 +323,7 @@ void CacheLayer::set_on(bool on) {
   on_ = on;
 }
 
+// Invalidates all entries and returns at once. new_epoch() also waits until the next epoch has been claimed.
 void CacheLayer::flush() {
   if (check_process()) process_->domain().new_epoch();
 }
@@ -419,6 +431,7 @@ Result<void> CacheLayer::check(Deadline deadline) {
 Result<std::string> CacheLayer::try_provider(Deadline deadline) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   CacheProvider& provider = process_->provider();
+  // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
   std::string engine_info;
   for (const ProviderMetric& metric : provider.metrics()) {
     if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
@@ -444,8 +457,8 @@ std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
 
 Result<void> CacheLayer::close(Deadline deadline) {
   if (process_ == nullptr || !check_process() || closed_.exchange(true)) return {};
-  // Stop prefetching first. A prefetch that is still running after its share of the time is drained like any other
-  // fill.
+  // Stop prefetching first. If a prefetch is still running after a quarter of the time, leave() waits for it as for any
+  // other fill.
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);

@@ -18,6 +18,7 @@ namespace {
 std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "no cache is configured"); }
 
 // A mount inside the storage of another mount shares files with it, so both use the cache keys of the outermost one.
+// Returns the default value, which selects the backend's own identity, if no configured mount encloses `mount`.
 // Errors: those of opening the outermost backend.
 Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Config& config) {
   IdentityLocation result;
@@ -46,7 +47,8 @@ Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Co
 Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis)
     : config_(std::move(config)), redis_(std::move(redis)), mounts_(std::move(keys)) {
   PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
-  // With `shared`, every cache hit is revalidated anyway.
+  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may then have
+  // changed the locked paths, so a new lease invalidates them. With `cache.shared`, every hit is revalidated anyway.
   if (locks.make_store && !config_.cache.shared) {
     locks.on_lease = [this](const std::vector<LockRequest>& requests) { invalidate_leased(requests); };
   }
@@ -72,7 +74,7 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // The loader has checked a configuration that comes from a file.
+  // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
   if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
     return std::unexpected(used.error());
   }
@@ -125,7 +127,8 @@ Result<void> Instance::open_cache(const Config& config, const std::vector<Opened
   auto opened = CacheLayer::open(config, mounts, warnings, std::move(log));
   if (!opened) return std::unexpected(std::move(opened.error()));
   CacheLayer* expected = nullptr;
-  if (!cache_.compare_exchange_strong(expected, opened->get())) {  // another thread was faster
+  if (!cache_.compare_exchange_strong(expected, opened->get())) {
+    // Another thread has opened the layer first and reports its warnings. Discard this layer and the duplicates.
     warnings.clear();
     return {};
   }
@@ -152,6 +155,8 @@ Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& opt
 
 Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOptions& options) {
   AttachReport report;
+  // A backend that cannot provide the default durability, sync, gets only a warning. open_mount() has rejected an
+  // explicit setting that the backend cannot provide.
   if (mount.config->durability.empty() && mount.config->is_persistent()) {
     if (const auto supported = check_durability(mount.backend->traits(), Durability::sync); !supported) {
       report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, supported.error().message));
@@ -166,10 +171,12 @@ Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOpt
 Result<void> Instance::mount(const MountConfig& config) {
   const auto path = Path::parse(config.path);
   if (!path) return std::unexpected(path.error());
+  // The reservation keeps a concurrent call from mounting overlapping storage while this backend is being opened.
   const std::string location = storage_location(config);
   if (auto reserved = mounts_.reserve(*path, location); !reserved) return reserved;
   RAGFS_PAUSE_POINT("mount.reserved");
   const Result<OpenedMount> opened = open_mount(config);
+  // Invalidate, because the cache may hold entries of an earlier mount of this storage, whose files may have changed.
   Result<void> mounted = opened ? attach_and_warn(*opened, {.error_prefix = path->text(), .invalidate = true})
                                 : mount_error(path->text(), opened.error());
   mounts_.unreserve(location);

@@ -37,7 +37,7 @@ Result<std::string> config_value(const std::string& key, const Json& value) {
         ErrorCode::invalid_argument,
         fmt::format("config.{} must be a string, number, boolean, array of strings, or object of scalars", key));
   }
-  return dump(value);
+  return dump(value);  // JSON text is also valid YAML
 }
 
 // Converts the request to YAML and parses that, so that it is validated like a configuration file.
@@ -47,12 +47,14 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
                                  dump(Json(path.text())), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
-    // Backups are not supported. Pass the key through, so that the parser's error explains this.
+    // Upstream's `backups` (replication to other backends) is not supported. Pass the key with a placeholder value, so
+    // that the parser's error explains this.
     const auto yaml = key == "backups" ? Result<std::string>("[]") : config_value(key, value);
     if (!yaml) return std::unexpected(yaml.error());
     text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
   }
   auto parsed = parse_config(text, "mount");
+  // The parser's message describes the client's own request, so it need not be redacted.
   if (!parsed) return fail_client_safe(parsed.error().code, parsed.error().message);
   if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config must describe exactly one mount");
   return std::move(parsed->mounts.front());
@@ -60,6 +62,7 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
 
 // True if the mount accesses local files or can send local secrets to a server. S3 keys and database passwords come
 // from this machine's environment, files and cache configuration.
+// A default SqlSection is an in-memory SQLite database; any other SQL setting counts as access to the host.
 bool uses_host_resources(const MountConfig& mount) {
   return mount.type == "localfs" || mount.type == "s3fs" || mount.sql != SqlSection() || mount.queue.in_redis ||
          !mount.queue.db_path.empty();
@@ -85,6 +88,7 @@ HttpResponse mount(Services& services, Call& call) {
         "clients may not mount directories, buckets or databases; use the server's configuration file, or set "
         "server.allow_local_mounts");
   }
+  // Excludes writes and handle calls below the path. lock_trees() takes two subtrees for renames; here both are equal.
   const auto lock = services.handles.lock_trees(*path, *path, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   const auto done = services.instance.mount(*parsed);

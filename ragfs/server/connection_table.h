@@ -1,8 +1,9 @@
 // ConnectionTable: shares the connection limit and the memory for message bodies fairly between clients.
 //
 // When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
-// connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is the number of a
-// bearer token (from 1), 0 for a client without one, or kAnonymous until the connection has sent an authorized request.
+// connection that is waiting for its peer instead, preferably one of the owner with the most connections or body bytes.
+// A connection's owner is kAnonymous until it sends an authorized request to a route that is not Access::open. From
+// then on it is the Caller::id: the number of the bearer token (from 1), or 0 if the server has no tokens.
 // A request that is being executed is never interrupted.
 // Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a lock.
 #pragma once
@@ -29,7 +30,7 @@ class ConnectionTable {
   // The state of one connection. The connection writes the atomic fields, and the table reads them.
   struct Entry {
     std::atomic<size_t> owner{kAnonymous};     // Caller::id
-    std::atomic<int64_t> waiting_since_ns{0};  // the peer's last significant progress; kBusy during execution
+    std::atomic<int64_t> waiting_since_ns{0};  // start of the wait, or last transfer progress; kBusy during execution
     std::atomic<uint64_t> body_bytes{0};       // changed by set_body_bytes() only
     std::atomic<bool> evicted{false};          // set by the table
     std::function<void()> close;               // asks the connection to close; any thread, must not block
@@ -43,8 +44,9 @@ class ConnectionTable {
   bool try_add(const EntryPtr& entry);
   void remove(const EntryPtr& entry);
 
-  // Records that the connection holds `bytes` of a body that will have at least `expected_bytes`, and evicts slow or
-  // much larger transfers if memory is short. Returns false if the connection must discard its body.
+  // Records that the connection holds `bytes` of a body that will have at least `expected_bytes`. If memory is short,
+  // evicts other transfers: slow ones, those of an owner that holds more bytes, and the same owner's that are more than
+  // twice the size of this body. Returns false if the connection must discard its body.
   bool set_body_bytes(Entry& entry, uint64_t bytes, uint64_t expected_bytes = 0);
 
   size_t count() const;
@@ -58,7 +60,7 @@ class ConnectionTable {
 
   const size_t max_connections_;
   const uint64_t max_bytes_;        // for all bodies together
-  const uint64_t max_token_bytes_;  // for the bodies of one token
+  const uint64_t max_token_bytes_;  // for the bodies of one token: 3/4 of max_bytes_, but at least one full request
   const int64_t slow_after_ns_;     // a transfer without progress for this long may be evicted
   std::atomic<uint64_t>& body_bytes_;
   mutable Mutex mutex_;

@@ -20,17 +20,17 @@ struct Admission {
   std::optional<HttpResponse> rejection;  // if set, send this response and do not run the handler
   const Route* route = nullptr;
   std::vector<std::string> captures;  // values of the {...} placeholders in the route's path
-  Target target;
+  Target target;  // the path and the query parameters of the request's URL
   Caller caller;
   const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected
   // Set by the connection when the request is queued for a worker.
   Deadline deadline;
-  const std::atomic<bool>* cancelled = nullptr;
+  const std::atomic<bool>* cancelled = nullptr;  // becomes true when the connection closes
 };
 
 class Dispatcher {
  public:
-  // `local_only`: the server listens on a loopback address.
+  // `local_only`: the server listens on a loopback address. If it also has no tokens, Host must be a loopback host.
   Dispatcher(Services& services, TokenSet tokens, bool local_only);
 
   // Routes, authorizes and validates a request without its body.
@@ -43,11 +43,15 @@ class Dispatcher {
   const Router& router() const { return router_; }
 
  private:
+  // Builds the handler's argument, including a Context with the caller's account, root and deadline.
   Call make_call(const Admission& admission, HttpRequest& request) const;
+  // check_origin() and authorize() return the rejection, or nothing if the request may proceed.
   std::optional<HttpResponse> check_origin(const HttpRequest& request) const;
   Caller authenticate(const HttpRequest& request) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
   HttpResponse forbid(std::string_view reason) const;
+  // Withholds error messages that may contain host paths or server addresses, unless the caller has the admin or
+  // metrics scope (redaction.h).
   HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;

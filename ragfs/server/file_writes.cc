@@ -37,7 +37,8 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
 }
 
 // Called before each check of a request's conditions. Backs off before a retry, because another process may be in
-// the middle of its own compare-and-swap.
+// the middle of its own compare-and-swap. Conditions need the read scope, because their outcome would let a write-only
+// caller test guesses at the content.
 Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
   if (!call.caller.scopes.read) {
     return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
@@ -47,6 +48,7 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
                             fmt::format("{}: another process keeps changing the file; try again", path.text()));
   }
   if (attempt == 0) return {};
+  // The event is never set, so this is a sleep.
   OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ms(int64_t{1} << attempt)));
   return {};
 }
@@ -79,6 +81,7 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
     return allowed ? write(WriteFlag::none) : allowed;
   }
   if (!request.append) return write(WriteFlag::create);
+  // WriteFlag::append needs an existing file. Create a missing one; if another writer creates it first, append again.
   Result<void> done = write(WriteFlag::append);
   if (!done && done.error().code == ErrorCode::not_found) done = write(WriteFlag::create_new);
   if (!done && done.error().code == ErrorCode::already_exists) done = write(WriteFlag::append);
@@ -105,6 +108,7 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     if (request.in_place() || !file->content) break;
     Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
+    // Retry if the content has changed (false) or another process has locked the file (would_block).
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
   const auto done = write_unconditionally(services, call, request);

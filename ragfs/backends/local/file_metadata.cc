@@ -18,6 +18,8 @@ using Xattrs = std::map<std::string, std::string>;
 // These describe the old contents. The kernel removes or recomputes them on an in-place write too.
 constexpr std::array<std::string_view, 3> kContentXattrs = {"security.capability", "security.evm", "security.ima"};
 
+// The inode flags that can be set on a file (chattr) and that its replacement must have too. They are not copied. If
+// they differ, copy_metadata() fails, and a write rewrites the file in place instead (local_replace.cc).
 constexpr uint32_t kUserInodeFlags = FS_XFLAG_IMMUTABLE | FS_XFLAG_APPEND | FS_XFLAG_SYNC | FS_XFLAG_NOATIME |
                                      FS_XFLAG_NODUMP | FS_XFLAG_NODEFRAG | FS_XFLAG_DAX;
 
@@ -81,17 +83,19 @@ bool have_same_inode_flags(PosixFiles& files, int a_fd, int b_fd) {
 }  // namespace
 
 mode_t mode_after_write(mode_t mode) {
+  // As in Linux, set-group-ID is kept without group execute permission, because it then grants no privilege.
   const mode_t dropped = (mode & S_IXGRP) != 0 ? S_ISUID | S_ISGID : S_ISUID;
   return mode & kPermissionBits & ~dropped;
 }
 
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
-  const OwnedFd old = open_entry(files, target.entry, O_RDONLY);
+  const OwnedFd old = open_entry(files, target.entry, O_RDONLY);  // on failure, get() is a negated errno
   if (!old && old.get() != -ENOENT) return old.get();  // a concurrent removal does not fail the write
   if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
   struct stat temp = {};
   int result = stat_fd(files, temp_fd, temp);
-  // The mode comes last: its group bits would apply to the wrong group, or activate an inherited ACL.
+  // The mode is set last. Before fchown(), its group bits would give access to the wrong group. Before copy_xattrs(),
+  // they would become the mask of an ACL inherited from the directory, and so enable that ACL's entries.
   if (result == 0 && (temp.st_uid != target.status.st_uid || temp.st_gid != target.status.st_gid)) {
     result = retry_interrupted([&] { return files.fchown(temp_fd, target.status.st_uid, target.status.st_gid); });
   }

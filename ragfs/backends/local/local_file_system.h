@@ -104,8 +104,9 @@ class LocalFileSystem final : public FileSystem {
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
   // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.
   Result<void> stat_open_file(PathView path, OpenFile& file) const;
-  // Fast path of read_file(): one pread, then one fstat whose old ctime proves that the file did not change. Always
-  // refreshes `file.status`. Returns nullopt if the file is large or may have changed. Errors: as stat_open_file().
+  // Fast path of read_file(): one pread, then one fstat. A ctime from well before the read proves that the file did not
+  // change during it (StableRead). Always refreshes `file.status`. Returns nullopt if the file is large or may have
+  // changed. Errors: as stat_open_file().
   std::optional<Result<FileContent>> try_read_small(PathView path, OpenFile& file) const;
   // Opens `path` for reading without updating its access time, so that cache misses behave like cache hits. The kernel
   // allows O_NOATIME only for the file's owner; other users get a normal open. Errors: those of LocalPaths::open().
@@ -118,7 +119,7 @@ class LocalFileSystem final : public FileSystem {
   Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
 
   // --- local_replace.cc: whole-file writes ---
-  // New contents that wait in a temporary file for commit(). `temp` is null if the write is already complete.
+  // New contents that wait in a temporary file for commit(). `temp` is null if there is nothing to rename.
   struct Staged {
     PathView path;
     Target target;
@@ -147,6 +148,7 @@ class LocalFileSystem final : public FileSystem {
   std::vector<Result<WriteResult>> commit_many(TrackedCall& call, size_t count, const StageItem& stage_item);
 
   // --- local_writes.cc: changes in place ---
+  // Returns the configured durability, or Durability::none for a lock file.
   Durability durability_of(PathView path) const;
   // These two do nothing unless the durability of `path` is `sync`. Errors: io, full.
   Result<void> sync_change(PathView path, int fd);
@@ -157,7 +159,8 @@ class LocalFileSystem final : public FileSystem {
   Result<void> begin_change(TrackedCall& call, PathView path, const OpenFile& file) const;
   Result<WriteResult> write_in_place(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag);
-  // Creates a directory with exactly `mode`, unless that is the default. Returns 0 or a negated errno.
+  // Creates a directory with `mode`, regardless of the umask. kDefaultDirMode means "no preference": the umask or the
+  // parent's default ACL then applies. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
   // Call after changing a file in place. Ensures that its version has changed, and returns the new metadata.
   Result<FileMeta> finish_change(PathView path, const OpenFile& file) const;
@@ -169,6 +172,7 @@ class LocalFileSystem final : public FileSystem {
   // Locks the file against other compare_and_* calls. Returns nullopt if it is missing or differs from `expected`.
   Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
+  // --- local_trees.cc: directory operations ---
   // ensure_parent_dirs() and remove(), leaving the sync to the caller.
   Result<void> make_parents(TrackedCall& call, PathView path, uint32_t mode, DirectorySyncs& directories);
   Result<NamedEntry> remove_entry(TrackedCall& call, PathView path);
@@ -186,6 +190,7 @@ class LocalFileSystem final : public FileSystem {
   // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
   Result<NamedEntry> find_entry(TrackedCall& call, PathView path, struct stat& status) const;
   bool may_be_same_entry(const NamedEntry& a, const NamedEntry& b) const;
+  // Renames an entry whose status is `source`, and syncs as far as the durability requires.
   Result<void> rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry, const struct stat& source,
                             PathView to, const NamedEntry& new_entry);
 
@@ -193,7 +198,8 @@ class LocalFileSystem final : public FileSystem {
   PosixFiles& files_;
   const Clock& clock_;
   LocalPaths paths_;
-  uint64_t local_clock_device_ = 0;  // the root's device if its file times come from clock_, otherwise 0
+  // The root's device if its file times come from clock_, otherwise 0. try_read_small() accepts only files on it.
+  uint64_t local_clock_device_ = 0;
   const FileSystemTraits traits_;
   std::atomic<bool> use_noatime_{true};  // cleared when the kernel first rejects O_NOATIME
   mutable TempNames temp_names_;

@@ -1,4 +1,9 @@
 // Directory operations of localfs: creating parents, removing, renaming and copying.
+//
+// The methods are declared and documented in local_file_system.h. They use these helpers:
+// - track_flags() (fs/tracked_call.h) runs an operation and adds the flags collected in its TrackedCall to the result.
+// - A NamedEntry (local_paths.h) is an open parent directory and a name in it: the arguments of the *at() system calls.
+// - DirectorySyncs (syncer.h) collects the changed directories, and flush() syncs each of them once.
 #include <fcntl.h>
 #include <fmt/format.h>
 
@@ -108,6 +113,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
         break;
       }
       result = make_directory(*entry, mode);
+      // Sync the parent also after EEXIST: a concurrent call may have created the directory and not synced it yet.
       if (config_.durability == Durability::sync) directories.add(entry->dir_fd);
       // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
       if (result < 0 && result != -EEXIST && result != -ENOENT) return fail_errno(result, missing.back());
@@ -133,6 +139,7 @@ FlaggedResult<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
 
 Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView path) {
   if (path.is_root()) {
+    // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
     auto entries = read_dir({}, path);
     if (!entries) return std::unexpected(std::move(entries.error()));
     if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
@@ -177,6 +184,7 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
       }
       if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
       if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
+      // Retry if an entry was added (ENOTEMPTY, EEXIST) or a file has replaced the directory (ENOTDIR).
       if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
     }
     return fail(ErrorCode::directory_not_empty,
@@ -257,6 +265,7 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
+    // An ancestor of the source cannot be replaced, because it still contains the source.
     if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
     auto new_entry = paths_.open_parent(call, to);
     if (!new_entry) return std::unexpected(std::move(new_entry.error()));
@@ -307,6 +316,9 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
     const int result = retry_interrupted([&] { return files_.unlinkat(old_entry.dir_fd, old_name, 0); });
     return result < 0 ? fail_errno(result, from) : sync_parent(from, old_entry.dir_fd);
   }
+  // The source's contents may not be on disk yet. If it replaces a file, sync it first: otherwise a power cut could
+  // lose both the old and the new contents. A rename to a new name destroys no data and skips this sync.
+  // The two durabilities differ only if one name is that of a lock file, which needs no sync. The stricter one applies.
   const Durability durability = std::max(durability_of(from), durability_of(to));
   if (durability != Durability::none && S_ISREG(source.st_mode)) {
     const int found = stat_entry(files_, new_entry, target);
@@ -316,6 +328,11 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
+  // Three failures are recoverable:
+  // - The target is the partial result of an interrupted StepwiseMove: continue that move. This is tested first,
+  //   because the move's marker is a temporary file that remove_stale_temps() could delete.
+  // - The target directory contains only stale temporary files, so it looks empty to users: delete them and retry.
+  // - The kernel cannot rename between the two locations (EXDEV): move the files one by one.
   if (result == -ENOTEMPTY || result == -EEXIST || result == -EXDEV) {
     const bool resumes = S_ISDIR(source.st_mode) && StepwiseMove::was_interrupted(files_, from, new_entry);
     if (!resumes && remove_stale_temps(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
@@ -350,6 +367,9 @@ FlaggedResult<void> LocalFileSystem::replace(const Context& ctx, PathView from, 
   });
 }
 
+// First step of a copy (see local_replace.cc): creates the parents of `to` and copies `from` to a temporary file, which
+// commit() renames. Starts again if the source changes meanwhile. Staged::temp is null if nothing is left to rename:
+// `from` equals `to`, or the target was rewritten in place.
 Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, PathView from, PathView to,
                                                             DirectorySyncs& directories) {
   auto source = open_file(call, from, O_RDONLY);
@@ -377,7 +397,9 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
       if (!content) return std::unexpected(content.error());
       return stage(call, to, std::move(staged.target), content->data.view());
     }
-    // The first attempt takes no lock. Retries block in-place rewrites of the source.
+    // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
+    // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()
+    // also refreshes `source->status`, which provides the size to copy and the state that has_changed() compares with.
     const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, from, *source);
     if (!lock) return std::unexpected(lock.error());
     staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
@@ -387,6 +409,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     const Result<bool> changed = has_changed(from, *source);
     if (!changed) return std::unexpected(changed.error());
     if (copied < 0 || *changed) continue;  // the source shrank (ENODATA) or changed during the copy
+    // The mtime that the kernel sets is too coarse to give every copy a different version.
     if (const int mtime_result = update_mtime((*temp)->fd()); mtime_result < 0) return fail_errno(mtime_result, to);
     staged.temp = std::move(*temp);
     return staged;

@@ -30,6 +30,8 @@ OwnedFd open_component(PosixFiles& files, int dir_fd, const std::string& name, i
   struct stat status = {};
   if (const int result = stat_fd(files, fd.get(), status); result < 0) return {files, result};
   if (S_ISLNK(status.st_mode)) return {files, -ELOOP};
+  // If the name is a directory now, it was replaced between the two opens. ELOOP makes a caller that follows symlinks
+  // try it again.
   if (not_a_directory) return {files, S_ISDIR(status.st_mode) ? -ELOOP : -ENOTDIR};
   return fd;
 }
@@ -69,6 +71,7 @@ int resolve_without_openat2(PosixFiles& files, int dir_fd, std::string_view path
     rest.erase(0, is_last ? slash : slash + 1);
     if (name.empty()) name = ".";
     if (name == "..") {
+      // Instead of opening "..", start again at `dir_fd` with the resolved path, minus its last name, before `rest`.
       if (resolved.empty()) return -EXDEV;
       resolved.pop_back();
       rest.insert(0, resolved, 0, resolved.rfind('/') + 1);  // npos + 1 is 0

@@ -122,6 +122,7 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
     return result < 0 ? fail_errno(result, path) : Result<void>();
   }
   if (status.st_dev != device) return reject("is a mount point");
+  // The caller has only compared paths. Through a symlink or a bind mount, the target can still be inside the source.
   if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject("contains the target");
   if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject("is nested too deeply");
   const OwnedFd dir = open_subdirectory(files_, source.dir_fd, source.name.c_str());
@@ -147,6 +148,7 @@ int StepwiseMove::list_names(int dir_fd, std::vector<std::string>& names) const 
 int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& status, const NamedEntry& target,
                                  bool is_top) {
   current_name_ = source.name;
+  // The directory is private and writable while it is filled. It gets the source's owner and mode afterwards.
   int result = retry_interrupted([&] { return files_.mkdirat(target.dir_fd, target.name.c_str(), S_IRWXU); });
   if (result < 0 && result != -EEXIST) return result;
   const OwnedFd from = open_subdirectory(files_, source.dir_fd, source.name.c_str());
@@ -177,6 +179,7 @@ int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& st
   }
   if (result < 0) return result;
   if (is_top) (void)files_.unlinkat(to.get(), marker_name_.c_str(), 0);
+  // The times come last, because removing the marker changes the directory's mtime.
   (void)copy_times(files_, status, to.get());
   return 0;
 }
@@ -247,6 +250,7 @@ int StepwiseMove::copy_symlink(const NamedEntry& source, const struct stat& stat
 
 // As with mv(1), an owner or an attribute that this user cannot set does not fail the move.
 int StepwiseMove::copy_attributes(const NamedEntry& source, const struct stat& status, int fd) const {
+  // A copied file loses set-user-ID and set-group-ID, as it would after a write (file_metadata.h).
   mode_t mode = S_ISDIR(status.st_mode) ? status.st_mode & kPermissionBits : mode_after_write(status.st_mode);
   const Target original{.entry = entry_in(source.dir_fd, source.name), .exists = true, .status = status};
   if (copy_metadata(files_, original, fd) < 0) {

@@ -14,7 +14,7 @@ constexpr uint32_t kModeBits = 07777;
 // Checks that `source` may replace `target`, which is nullptr if `to` does not exist.
 Result<void> check_rename_target(PathView from, PathView to, const MemNode& source, const MemNode* target) {
   if (target == nullptr) return {};
-  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);  // `to` contains the source
   if (source.is_dir && !target->is_dir) return fail_at(ErrorCode::not_a_directory, to);
   if (!source.is_dir && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   if (!target->children.empty()) return fail_at(ErrorCode::directory_not_empty, to);
@@ -167,7 +167,7 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
   const uint64_t old_size = node.content.size();
   const uint64_t new_size = data.empty() ? old_size : std::max(old_size, start + data.size());
   if (auto fits = check_capacity(old_size, new_size, 0, path); !fits) return fits;
-  MemContent changed = node.content;
+  MemContent changed = node.content;  // shares the buffer (copy-on-write)
   if (!changed.write_at(start, data)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   set_content(node, std::move(changed));
   return {};
@@ -255,6 +255,7 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
   if (flag == WriteFlag::create_new && existing != nullptr) return fail_at(ErrorCode::already_exists, path);
   const bool may_create = flag == WriteFlag::create || flag == WriteFlag::create_new;
   if (whole_file) {
+    // Check the node and its content together, so that a write that does not fit leaves no empty file.
     const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
     const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;
     auto fits = check_capacity(old_bytes, data.size() + name_bytes, 0, path);
@@ -413,7 +414,9 @@ Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, P
   const MemNode* existing = mem_find(*root_, to);
   if (existing != nullptr && existing->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
-  uint64_t new_bytes = content.size();  // plus the nodes to create: the file and its missing parents
+  // Count the nodes to create too (the file and its missing parents), so that a copy that exceeds capacity_bytes
+  // creates none of them.
+  uint64_t new_bytes = content.size();
   for (PathView path = to; !path.is_root() && mem_find(*root_, path) == nullptr; path = path.parent()) {
     new_bytes += mem_node_cost(path.name());
   }

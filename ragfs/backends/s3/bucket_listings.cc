@@ -1,4 +1,7 @@
 // Bucket methods that list keys.
+//
+// A hierarchical store (hierarchy.h) may end a listing without a delimiter early and still report it as complete. Such
+// a store is therefore listed one directory at a time. The kind of store may be unknown until a first page arrives.
 #include <algorithm>
 
 #include "ragfs/backends/s3/bucket.h"
@@ -7,7 +10,8 @@
 namespace ragfs::s3 {
 namespace {
 
-// `request` is that of a first page.
+// Turns `request`, a new result of list_request(), into the request for the page after `page`. A store that supports
+// only version 1 of ListObjects continues after a key. That parameter, "marker", is unrelated to directory markers.
 void continue_after(const ListingPage& page, S3Request& request) {
   if (page.next_is_marker) std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
   request.query.emplace_back(page.next_is_marker ? "marker" : "continuation-token", page.next);
@@ -19,7 +23,7 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
   S3Request request{.method = "GET"};
   request.query = {{"list-type", "2"}, {"encoding-type", "url"}, {"prefix", std::move(prefix)}};
   if (by_directory) request.query.emplace_back("delimiter", "/");
-  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));
+  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));  // S3's default is 1000
   return request;
 }
 
@@ -36,12 +40,16 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                           const std::string& after) const {
+  // list_each_directory() ignores `after`. That is allowed, because skipping keys is optional.
   if (!by_directory && is_known_hierarchical()) return list_each_directory(*this, ctx, prefix, on_page);
   S3Request request = list_request(prefix, by_directory);
   if (!after.empty()) request.query.emplace_back("start-after", after);
   for (std::string token;;) {
     Result<ListingPage> page = parse_list(send(ctx, std::move(request)));
     if (!page) return std::unexpected(std::move(page.error()));
+    // is_hierarchical() detects the kind of store and remembers it. It is called before `by_directory` is tested, so
+    // that single-directory listings also take part in the detection. On the first page, `on_page` has not been called
+    // yet, so the listing can still start again.
     if (token.empty() && is_hierarchical(*this, ctx, prefix, *page) && !by_directory) {
       return list_each_directory(*this, ctx, prefix, on_page);
     }
@@ -52,7 +60,8 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
     request = list_request(prefix, by_directory);
     continue_after(*page, request);
     if (!on_page(*std::move(page)) || token.empty()) return {};
-    // Other callers may be waiting for a single-directory listing, so it ignores this caller's cancellation.
+    // The cache shares a single-directory listing among concurrent callers (single-flight). One caller's cancellation
+    // must not fail the others, so only the deadline stops such a listing.
     const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
     if (must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
   }
@@ -78,16 +87,19 @@ Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::
   if (!first) return std::unexpected(std::move(first.error()));
   if (first->objects.size() >= count) return std::move(first->objects);
   const bool hierarchical = is_hierarchical(*this, ctx, prefix, *first);
+  // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
+  // unless the page is a hierarchical store's listing without a delimiter.
   const bool is_complete = first->next.empty() && first->prefixes.empty() && (first->by_directory || !hierarchical);
   if (is_complete) return std::move(first->objects);
-  // Any store may return a short page that is not the last one.
+  // Lists again from the start. Any store may return a short page that is not the last one. A hierarchical store is
+  // listed with a delimiter, and its subdirectories are searched recursively until there are enough objects.
   std::vector<ListedObject> objects;
   Result<void> status;
   const Result<void> listed = list(ctx, prefix, hierarchical, [&](ListingPage&& page) {
     std::ranges::move(page.objects, std::back_inserter(objects));
     for (const std::string& child : page.prefixes) {
       if (objects.size() >= count) break;
-      if (child == prefix) continue;
+      if (child == prefix) continue;  // avoids endless recursion if the store lists a directory as its own child
       FirstObjects below = std::move(first_objects(ctx, {child}, count - objects.size()).front());
       if (!below) {
         status = std::unexpected(std::move(below.error()));

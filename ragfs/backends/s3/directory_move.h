@@ -17,7 +17,8 @@ namespace ragfs::s3 {
 
 class DirectoryMove {
  public:
-  // `from` and `to` are the keys of directories, so they end with '/'.
+  // `from` and `to` are the keys of directories, so they end with '/'. `call` supplies the Context of the requests and
+  // collects their ResultFlags, such as an unknown outcome. `bucket` and `call` must outlive this object.
   DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to);
 
   // Whether an earlier move between the same directories was interrupted.
@@ -28,7 +29,8 @@ class DirectoryMove {
   Result<void> copy(bool target_exists);
   // Copies what an interrupted move has left out. Errors: directory_not_empty if a file differs from its copy.
   Result<void> copy_remaining();
-  // Deletes the objects that were copied, and `extra`. Objects that other writers created or modified are kept.
+  // Deletes the objects that were copied, and `extra`: objects outside the prefix that belong to the source, such as an
+  // empty object "dir" next to "dir/". Objects that other writers created or modified are kept.
   // Errors: io, naming a modified object.
   Result<void> remove_source(const std::vector<ListedObject>& extra);
 
@@ -43,11 +45,12 @@ class DirectoryMove {
   Result<void> verify_targets() const;
   // Removes the copies. If that fails, the move stays unfinished.
   void roll_back(bool target_exists);
+  // `content` is kStartedMarker, or kResumedMarker to keep a concurrent roll_back() from removing the copies.
   Result<void> put_move_marker(const std::string& directory, std::string_view content) const;
   Result<void> remove_move_marker(const std::string& directory) const;
   Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;
   // Deletes the objects below `prefix` that are in `known` and still have that ETag, then the move marker, then the
-  // marker of the directory itself.
+  // directory marker of `prefix`.
   Result<void> remove_known(const std::string& prefix, const Etags& known) const;
 
   const Bucket& bucket_;

@@ -118,7 +118,10 @@ class S3FileSystem final : public FileSystem {
   // permission_denied if the object is missing and the path may not be listed.
   Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
 
+  // Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
   std::optional<Path> path_below(PathView root, std::string_view relative_key) const;
+  // Serves the listings of a walk from one recursive listing of `root`, which is stored in `tree` on first use. A
+  // directory that `tree` lacks is listed separately. The arguments must outlive the result.
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
 
   Result<PathLockTable::Held> lock(const Context& ctx, const std::vector<PathLockRequest>& requests);
@@ -126,7 +129,8 @@ class S3FileSystem final : public FileSystem {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
-  // Fails with already_exists if a create_new would overwrite the file because the store may ignore its condition.
+  // Precedes a create_new write if the store may ignore If-None-Match. Sends a HEAD for `key`.
+  // Errors: already_exists; permission_denied if the HEAD is denied and the store does not enforce the condition.
   Result<void> check_absent(const Context& ctx, PathView path, const std::string& key) const;
   // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
   Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,

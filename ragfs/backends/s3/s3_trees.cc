@@ -1,5 +1,8 @@
 // S3FileSystem: tree, glob and grep. They list all keys of the subtree without a delimiter (a flat listing) and rebuild
 // its directories in a KeyTree. That costs one request per 1,000 keys instead of one per directory.
+//
+// A flat listing may stop early: KeyTree::add() stores the whole page, but returns false once the tree holds
+// kMaxKeysKept keys. Until finish() is called, a KeyTree returns only the directories whose keys have all arrived.
 #include <algorithm>
 
 #include "ragfs/backends/s3/key_tree.h"
@@ -11,7 +14,8 @@
 
 namespace ragfs::s3 {
 
-// Returns a source that serves listings from `tree`, which is loaded on first use.
+// Returns a source that serves listings from `tree`, which is loaded on first use. It has no prefetch callback
+// (DirectorySource::upcoming). The arguments must outlive the source.
 DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree) {
   const auto list = [this, &ctx, root, &tree](PathView dir) -> Result<std::vector<FileInfo>> {
     const Result<std::string> key = codec_.directory_key(dir);
@@ -21,12 +25,15 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
       if (!root_key) return std::unexpected(root_key.error());
       tree.emplace(codec_, *root_key);
       bool complete = true;
+      // A flat listing: `by_directory` is false.
       const Result<void> listed =
           bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return complete = tree->add(page.objects); });
       // A policy may allow listings only with a delimiter. The directories are then listed one by one.
       if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
       if (listed && complete) tree->finish();
     }
+    // The tree lacks a directory if the flat listing was denied, stopped before the directory's end, or had no key in
+    // it. read_dir() then lists the directory or reports the error.
     const std::vector<FileInfo>* entries = tree->find(*key);
     return entries != nullptr ? *entries : read_dir(ctx, dir);
   };
@@ -40,9 +47,9 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   KeyTree tree(codec_, *key);
   size_t requests_left = max_requests;
   bool complete = true;
-  const Result<void> listed = bucket_.list(ctx, *key, false, [&](ListingPage&& page) {
+  const Result<void> listed = bucket_.list(ctx, *key, /*by_directory=*/false, [&](ListingPage&& page) {
     const bool more = tree.add(page.objects) && --requests_left > 0;
-    complete = more || page.next.empty();
+    complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
     return more;
   });
   if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
@@ -54,7 +61,6 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   return listings;
 }
 
-// Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
 std::optional<Path> S3FileSystem::path_below(PathView root, std::string_view relative_key) const {
   Path path(root);
   while (!relative_key.empty()) {

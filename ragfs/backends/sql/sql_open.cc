@@ -21,7 +21,7 @@ namespace {
 using Database = SqlConfig::Database;
 
 constexpr uint64_t kMaxFileBytes = 1ULL << 30;
-// A COMMIT that got no response may still arrive until the network gives up on the connection.
+// How long a COMMIT that got no response is assumed to be able to reach the server (late_apply_bound_ms).
 constexpr int64_t kLateCommitMs = 60'000;
 
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
@@ -71,10 +71,12 @@ Result<std::string> prepare(const SqlConfig& config, sql::Connection& connection
 // Records in `traits` what a commit on `connection` survives.
 Result<void> probe_durability(const SqlConfig& config, sql::Connection& connection, FileSystemTraits& traits) {
   if (config.database == Database::sqlite) {
+    // The order is none < atomic < sync. A database file in WAL mode provides at least `atomic`.
     traits.durability = traits.process_local ? Durability::none : std::max(config.durability, Durability::atomic);
     return {};
   }
   const bool postgres = config.database == Database::postgresql;
+  // CONCAT() converts the numeric setting to text.
   const auto result = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
                                               : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
                                      {}, Deadline::never());
@@ -85,6 +87,7 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
     traits.durability = Durability::none;
     traits.durability_limit = "the PostgreSQL server runs with fsync=off";
   } else if (postgres && row[1].text == "off" && config.durability != Durability::sync) {
+    // With durability `sync`, PostgresConnection::begin() turns synchronous_commit on for each transaction.
     traits.durability = Durability::atomic;
     traits.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
   } else if (!postgres && (row[0].text == "0" || row[0].text == "2")) {
@@ -109,6 +112,7 @@ Result<void> SqlConfig::validate() const {
     return fail(ErrorCode::config,
                 fmt::format("max_file_bytes: {} is not allowed; it must be 1 to {}", max_file_bytes, kMaxFileBytes));
   }
+  // Checks only pool_size. open() chooses the real number of writers.
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
 
@@ -154,8 +158,9 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
     // A checkpoint syncs the log, and then the database.
     const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
     if (!result) return std::unexpected(result.error());
-    if (result->rows.front().front().number == 0) return {};  // the first column is 1 if the checkpoint was blocked
-    return fail(ErrorCode::would_block, "");
+    // The first column is 0 if the checkpoint completed, and 1 if another connection blocked it.
+    if (result->rows.front().front().number == 0) return {};
+    return fail(ErrorCode::would_block, "");  // causes a retry; replaced below if the database stays busy
   });
   if (synced || synced.error().code != ErrorCode::would_block) return synced;
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));

@@ -57,13 +57,22 @@ void CacheWriter::erase_near(const MutationPlan& plan) {
   }
 }
 
-// A path through a symlink has its own lock, so two writes of one file can overlap, and only the backend knows which
-// came last. A write through a link records the target's subtree before it returns. If no such record is newer than our
-// start, either our value is the latest or a future record will invalidate it. Otherwise the put is skipped.
+// Puts the new values, unless an alias write may have replaced them. An alias write is a write of the same file through
+// a symlink. It locks a different path, so it can overlap ours, and only the backend knows which write came last.
+// Before it returns, it sets a subtree record that covers the file. was_written_through_alias() looks for that record:
+// - If the record is running or is newer than our start, our value may be stale, and the put is skipped.
+// - Otherwise our value is the latest, or the alias write sets its record after the check. That late record has a
+//   higher sequence number than our commit, so it invalidates our entry.
 //
-// That future record must not be dropped while our entry is valid. Two steps before the check ensure this:
-// - The epoch is read first. If a new epoch drops the record, our entry has the old epoch and is invalid.
-// - The put registers as a near copy, although it is not one, because a sweep does not start while one is running.
+// The late record could be set and dropped again before our put arrives, which would leave a stale entry valid. Two
+// steps before the check protect against the two events that could drop it:
+// - A new epoch: the epoch is read first, so our entry then carries the old epoch and is invalid.
+// - A sweep: it reads the current sequence number, erases the invalidated entries, and drops the records up to that
+//   number. It does not start while a near copy is running, so the put registers as one. A sweep that started before
+//   the registration has read a number below that of the late record, and keeps the record. A sweep that starts after
+//   the put erases our entry before it drops the record.
+// The registration fails at shutdown and when the FillRegistry is full. After a skipped put, erase_others() deletes the
+// old entries.
 void CacheWriter::write_through(Update& update, std::span<const NewValue> values) {
   const uint64_t epoch = epochs_.current();
   if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutAfterAliasWrite)) return put(update, values, epoch);
@@ -88,7 +97,9 @@ bool CacheWriter::was_written_through_alias(const Update& update) const {
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const {
   const CachePath at(update.plan.backend(), value.path);
   EnvelopeInfo info = describe_entry(at, ObjectKind::file, value.meta);
-  info.epoch = epoch ^ at.backend->write_salt;  // lookups expect the epoch XOR a salt of the backend identity
+  // Lookups expect the epoch XOR BackendDomain::salt, which normally equals write_salt. The salts differ if other
+  // processes write the backend. The entry then appears to be of another epoch, so every hit is revalidated.
+  info.epoch = epoch ^ at.backend->write_salt;
   info.stamp = update.commit.sequence;
   // An external edit just after our backend call must not stay hidden for longer than `revalidate`.
   info.filled_at_ns = update.start.time_ns;
@@ -159,14 +170,20 @@ void CacheWriter::erase_others(Update& update) {
 }
 
 // Drops the object's record if no older entry can exist or appear. Otherwise the InvalidationWorker does so later.
+// `erased`: the provider has confirmed the delete or overwrite of the old entry.
 void CacheWriter::retire(const Update& update, const AffectedObject& object, bool erased) {
   const MutationCommit& commit = update.commit;
   if (!erased) counters_.add(CacheCounter::delete_failed);
   if (!erased && rule_enabled(Rule::kRecordsSurviveFailedErase)) {
     return worker_.add(object, commit.sequence, commit.watermark, DeleteState::needed);
   }
-  if (worker_.deletes_may_be_undone()) return;  // the record stays until the old entry has expired
+  // A provider such as Redis with replica reads can return a deleted entry. The record then stays in the table, and
+  // InvalidationWorker::expire() drops it after the TTL of the old entry, if there is a TTL.
+  if (worker_.deletes_may_be_undone()) return;
   if (!(update.fills_ended && update.near_copies_ended) && rule_enabled(Rule::kSecondErase)) {
+    // An older fill may store the stale entry in the provider again, so the worker must repeat the delete
+    // (provisional). A near copy stores only in the near cache, so the provider needs no second delete (final).
+    // In both cases the worker waits for them to end, erases the near cache's entry and drops the record.
     const DeleteState state = update.fills_ended ? DeleteState::final : DeleteState::provisional;
     return worker_.add(object, commit.sequence, commit.watermark, state);
   }

@@ -4,8 +4,8 @@
 // before it takes its sequence number and deregisters after its put has returned.
 //
 // Fills are numbered consecutively. After setting a record, a mutation reads the last number issued (the watermark).
-// Every fill that is older than the record has a number at or below the watermark. A delete is therefore final if it is
-// issued after all_ended_through(watermark) became true.
+// Every fill that is older than the record has a number at or below the watermark. Once all_ended_through(watermark) is
+// true, no fill can store older data. A delete that is issued after that point is therefore not undone by a late put.
 //
 // Bounds: at most `max_fills` running fills, and at most kMaxNumbers started since the oldest running one, so that a
 // hung fill cannot grow the table without limit.
@@ -24,8 +24,8 @@ namespace ragfs {
 class FillRegistry {
  public:
   struct Fill {
-    uint64_t number = 0;
-    uint64_t start = 0;  // sequence number at registration; the stored entry carries it
+    uint64_t number = 0;  // position in the order of begin() calls; not a sequence number
+    uint64_t start = 0;   // sequence number at registration; the stored entry carries it
   };
 
   FillRegistry(const MutationTable& table, size_t max_fills) : table_(table), max_fills_(max_fills) {}
@@ -61,6 +61,7 @@ struct FillWatermark {
   uint64_t near_copies = 0;
 };
 
+// If a mutation overlaps an older fill, the InvalidationWorker repeats the mutation's delete after that fill has ended.
 // Near copies are tracked separately because they do not store into the provider, so they need no second delete there.
 struct RunningFills {
   RunningFills(const MutationTable& table, size_t max_fills) : fills(table, max_fills), near_copies(table, max_fills) {}

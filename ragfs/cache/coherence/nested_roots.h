@@ -1,13 +1,15 @@
 // NestedRoots: tracks the mounts whose root is a subdirectory of a shared backend identity, and detects when such a
-// root is moved.
+// root is moved. For example, local mounts of /data and /data/a share the identity of /data. The second mount is
+// nested, and its prefix is "/a". All paths here are relative to the identity's root.
 //
 // A nested mount builds its cache keys from the identity and the path of its root. Renaming or removing that root, or
 // an ancestor, makes these keys wrong permanently, because the mount keeps using the directory that it opened. The
 // mount then stops caching, and each of its mutations invalidates the whole identity.
 //
-// A mutation marks the root as moved under its mutation lock, after marking its paths as running and before the backend
-// call. Other calls check moved() after registering their fill or taking their lock. So a call either sees the move, or
-// is older than the mutation, whose records invalidate its entries. Moves by other programs are not detected.
+// A mutation marks the root as moved while it holds the lock on its paths (the mutation lock; see mutation.h). It does
+// so after it has marked its records as running, and before the backend call. Other calls check moved() after
+// registering their fill or taking their lock. So a call either sees the move, or is older than the mutation, whose
+// records invalidate its entries. Moves by other programs are not detected.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -34,7 +36,8 @@ class NestedRoot {
 
 class NestedRoots {
  public:
-  // The roots that one call has marked as moved.
+  // The roots that one call has marked as moved. Roots that were already marked are left out, so that unmark() cannot
+  // undo the mark of an earlier move.
   using Marked = std::vector<std::shared_ptr<NestedRoot>>;
 
   // Tracks the root at `prefix`, a normalized path, for as long as the result is alive.

@@ -5,7 +5,9 @@
 //
 // Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
-//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue.
+//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue. While the rate is
+//   too high, the monitor wakes only once per window.
+//   The rate counts the hits and misses of all owners, for files and listings.
 // - A task starts only if a recent window had a rate of at most `busy_reads_per_second`.
 // - If the rate stays higher for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
@@ -46,7 +48,7 @@ class PrefetchExecutor {
   // A task calls this before each read. False after stop(), or if the budget is exhausted, which counts as a drop.
   bool may_continue(CacheCounters& owner);
   void spend(uint64_t bytes) { budget_.spend(bytes); }
-  // True while the read rate is too high, so that callers can skip their triggers. One relaxed load.
+  // True while the read rate is too high, so that readers can skip planning prefetches. One relaxed load.
   bool busy() const noexcept { return busy_.load(std::memory_order_relaxed); }
 
   // Drops the owner's queued and future tasks, and waits for its running ones. Returns false at the deadline.
@@ -82,6 +84,7 @@ class PrefetchExecutor {
   static constexpr int64_t kSleepAfterNs = 100 * kTickNs;  // after the last submit()
 
   bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }
+  // True if a task may start: throttling is disabled, or the last measurement is still valid and showed a low rate.
   bool may_begin() const RAGFS_REQUIRES(mutex_);
   // True if the monitor is not needed: the queue is empty, the rate is low and no task has arrived recently.
   bool may_sleep() const RAGFS_REQUIRES(mutex_);

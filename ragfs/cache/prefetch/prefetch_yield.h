@@ -1,5 +1,6 @@
 // PrefetchYield: tracks the yield (the share of prefetched entries that were used) of each ReadAhead::Reason.
 //
+// A reason is the heuristic that chose an entry for prefetching, such as a sequential read (read_ahead.h).
 // A reason with a low yield is suspended, except for occasional trials that let it recover when the workload changes.
 // The counts are halved whenever they reach kWindow prefetches.
 // Thread-safety: all methods may be called from any thread. Concurrent updates can make the counts slightly inexact.
@@ -17,8 +18,8 @@ class PrefetchYield {
   static constexpr size_t kReasons = 8;
   static constexpr uint32_t kWindow = 512;
   static constexpr uint32_t kMinSamples = 128;  // prefetches needed before a reason can be suspended
-  static constexpr uint32_t kMinUsedOneIn = 8;  // the required yield
-  static constexpr uint32_t kTrialEvery = 64;   // a suspended reason gets one trial per this many triggers
+  static constexpr uint32_t kMinUsedOneIn = 8;  // the required yield is 1 / kMinUsedOneIn
+  static constexpr uint32_t kTrialEvery = 64;   // a suspended reason gets one trial per this many prefetch requests
 
   void record_prefetch(size_t reason) noexcept {
     Cell& cell = cells_[reason];

@@ -1,4 +1,5 @@
 // WarmReport: the result of loading the hot keys into the cache (`ragfs cache warm`).
+// The hot keys are the most frequently read entries (hot_keys.h).
 //
 // Thread-safety: a value.
 #pragma once
@@ -9,9 +10,9 @@ namespace ragfs {
 
 struct WarmReport {
   uint64_t keys = 0;       // hot keys that were looked up
-  uint64_t cached = 0;     // already cached
+  uint64_t cached = 0;     // already cached, or revalidated
   uint64_t read = 0;       // read from the backend
-  uint64_t bytes = 0;      // of those reads
+  uint64_t bytes = 0;      // total size of the entries read from the backend
   uint64_t not_found = 0;  // no longer exist
   uint64_t failed = 0;     // could not be read
 };

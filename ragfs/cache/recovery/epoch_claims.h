@@ -21,11 +21,17 @@
 namespace ragfs {
 
 // How the stored epoch pointer relates to this process's last claim.
+//
+// An epoch must end if old values may have reappeared in the provider, because deleted entries may be among them.
+// - An earlier successful claim can reappear only if the provider lost a later write, so it ends the epoch.
+// - A missing pointer does not end the epoch. A provider may evict any key, and eviction restores no old value.
+//   Restarts and failovers are detected separately, by provider_replaced().
+// - A failed attempt does not end the epoch either. Its put may have timed out and taken effect after a later claim.
 enum class PointerState : uint8_t {
   current,      // it holds the last claim
-  lost,         // evicted, or overwritten by a delayed write of a failed attempt; the epoch is still valid
-  rolled_back,  // it holds an older value, so the provider may have lost invalidations too
-  foreign,      // another process wrote it after this one started
+  lost,         // it is missing, damaged, or holds a failed attempt; the epoch is still valid
+  rolled_back,  // it holds an earlier successful claim, of this process or of an earlier one; the epoch must end
+  foreign,      // another process wrote it after this one started (see is_foreign()); there is a second writer
 };
 
 class EpochClaims {
@@ -37,7 +43,8 @@ class EpochClaims {
   void load_last_writer();
   // Returns nullopt if the pointer is missing or damaged. Errors: those of the provider.
   Result<std::optional<EpochPointer>> read_pointer() const;
-  // Returns the marker of the pointer's run if it can be read and allows a warm start.
+  // Returns the marker of the pointer's run if it can be read and is_warm_start() accepts it. `incarnation` is the
+  // provider's current one. A marker written under another incarnation is rejected.
   std::optional<CleanMarker> find_marker(const EpochPointer& pointer, const std::string& incarnation) const;
   void erase_marker(uint64_t run_id) const;
   // Writes the marker of the last claim. Returns false if `state` is of another epoch or too large.
@@ -47,9 +54,12 @@ class EpochClaims {
   // Claims `epoch` under a new run ID. Errors: those of the state directory and the provider; unavailable if the
   // provider's incarnation is no longer `incarnation`.
   Result<void> claim(uint64_t epoch, const std::string& incarnation);
-  Result<void> renew() { return claim(epoch_, incarnation_); }  // the same epoch, under a new run ID
+  // Claims the same epoch under a new run ID, to restore a pointer that is `lost`.
+  Result<void> renew() { return claim(epoch_, incarnation_); }
+  // Gives up the claim after another writer was seen, so that this run writes no clean marker.
   void abandon() { run_id_ = 0; }
-  // From now on a pointer with this run ID does not count as another writer.
+  // The predecessor is the run named by the epoch pointer at startup or at a rejoin. From now on, a pointer with its
+  // run ID is classified as `rolled_back`, not as `foreign`.
   void set_predecessor(uint64_t run_id) { predecessor_ = run_id; }
 
   PointerState classify(const std::optional<EpochPointer>& pointer) const;
@@ -57,10 +67,12 @@ class EpochClaims {
   // True if the provider has restarted or failed over since the last claim.
   bool provider_replaced() const { return provider_incarnation() != incarnation_; }
   bool has_valid_claim() const { return run_id_ != 0 && !provider_replaced(); }
-  // The run ID of the last claim; 0 if the last attempt failed.
+  // The run ID of the last claim; 0 if the last attempt failed or the claim was abandoned.
   uint64_t run_id() const { return run_id_; }
 
  private:
+  // True if the run ID is neither this process's nor the predecessor's, and the pointer was written after this object
+  // was created. The second test compares the wall clocks of the two writers. Always false until a claim has succeeded.
   bool is_foreign(const EpochPointer& pointer) const;
   Deadline call_deadline() const { return Deadline::in_ms(call_timeout_ms_); }
 
@@ -70,14 +82,15 @@ class EpochClaims {
   const int64_t call_timeout_ms_;
   const std::string encoded_namespace_;
   const CacheKey pointer_key_;
-  const std::string writer_;
-  const int64_t started_at_ns_;  // wall clock
+  const std::string writer_;     // describes this process for the operator: "pid 4711 on host"
+  const int64_t started_at_ns_;  // wall clock at construction
 
   uint64_t previous_last_writer_ = 0;  // run ID in the last-writer record at the start; 0 = none
   uint64_t predecessor_ = 0;
   uint64_t run_id_ = 0;
   uint64_t epoch_ = 0;
   std::string incarnation_;
+  // classify() recognizes a failed attempt by a run ID that is in attempted_ but not in confirmed_.
   std::deque<uint64_t> attempted_;  // run IDs of recent attempts
   std::deque<uint64_t> confirmed_;  // run IDs of recent successful attempts
 };

@@ -1,7 +1,10 @@
-// Connection: an authenticated Pipeline to a Redis server, with the identity of that server.
+// Connection: an authenticated Pipeline to a Redis server, with the identity of that server. A Pipeline multiplexes the
+// requests of many threads on one socket.
 //
 // open_connection() resolves the name, connects, performs the TLS handshake, authenticates, selects the database and
 // reads the server's identity, all within one deadline. The identity is therefore known before any reply is used.
+// It consists of the server's process, role and replication history. NodePool queries it again on an open connection,
+// because a change means that acknowledged writes may have been lost.
 // Thread-safety: as for Pipeline. `identity` does not change after the connection is opened.
 #pragma once
 
@@ -20,7 +23,9 @@ struct ClientContext {
   RedisConfig config;
   std::shared_ptr<const TlsContext> tls;  // nullptr if no endpoint uses TLS
   RedisStats stats;
-  std::atomic<bool> behind_proxy{false};  // ServerIdentity::is_proxy of the latest connection to a primary
+  // Whether the latest connection to a primary reached a proxy, which hides restarts and failovers of the server.
+  // See ServerIdentity::is_proxy and CacheProvider::is_behind_proxy().
+  std::atomic<bool> behind_proxy{false};
 };
 
 struct Connection {

@@ -15,13 +15,14 @@
 
 namespace ragfs::redis {
 
-// Encoded commands whose keys are all in one slot.
+// Encoded commands whose keys are all in one cluster hash slot. A redirect resends all of them, so a write must be a
+// single command or one MULTI/EXEC transaction. Commands without a key, such as WAIT, may follow.
 struct KeyedCommands {
   uint16_t slot = 0;
   std::string_view commands;
   size_t reply_count = 1;
-  bool repeatable = false;  // safe to execute twice
-  bool allow_replica = false;
+  bool repeatable = false;     // safe to execute twice
+  bool allow_replica = false;  // for reads: try a replica first, and the primary after any failure
 };
 
 class Executor {
@@ -29,7 +30,7 @@ class Executor {
   Executor(ClientContext& context, Router& router)
       : context_(context), router_(router), value_limit_(context, router) {}
 
-  // Callers check each value with it before they send it.
+  // Callers check the size of each value with it first, because Redis closes the connection on an oversized command.
   ValueLimit& value_limit() { return value_limit_; }
 
   // Returns the replies. Errors: those of NodePool::run(), or the first error reply.
@@ -40,7 +41,8 @@ class Executor {
     size_t count = 0;
     std::function<uint16_t(size_t)> slot;              // returns the slot of an item
     std::function<void(size_t, std::string&)> append;  // encodes the command of an item
-    // Optional commands that end each pipeline. If check_suffix() rejects their replies, all its items fail.
+    // Optional commands that end each pipeline, such as WAIT after writes. If check_suffix() rejects their replies, all
+    // items of that pipeline fail.
     std::string_view suffix;
     size_t suffix_replies = 0;
     std::function<Result<void>(std::span<const RespValue>)> check_suffix;
@@ -50,6 +52,7 @@ class Executor {
   // Returns one result per item, in order.
   std::vector<Result<RespValue>> run_many(const Batch& batch, Deadline deadline);
 
+  // Sends PING to each primary in turn, and stops at the first error.
   Result<void> ping_all(Deadline deadline);
 
   // Counts an error reply from `pool`, refreshes the topology or reconnects if necessary, and converts it to an Error.

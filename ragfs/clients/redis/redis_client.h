@@ -65,14 +65,17 @@ class RedisClient final : public CommandRunner {
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline);
+  // Closes all connections permanently. A later child of fork() inherits the closed state.
   void close();
 
  private:
   RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls);
   uint16_t slot_of(std::string_view key) const;
-  // Errors: those of ValueLimit::check().
+  // Rejects an oversized command before it is sent, because the server would close the connection (value_limit.h).
+  // Errors: too_large; those of ValueLimit::check().
   Result<void> check_size(std::string_view key, const Words& words, Deadline deadline);
   Result<RespValue> execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline);
+  // Runs in the child after fork(), which must not use the parent's connections.
   void replace_session_in_child();
 
   struct Session;  // the connections and threads of one process

@@ -54,14 +54,15 @@ struct RedisConfig {
   int64_t connect_timeout_ms = 1000;  // total for name resolution, connect, TLS handshake and login
   int64_t max_batch_keys = 512;       // per MGET or pipeline
   int64_t max_batch_bytes = 4 << 20;  // encoded size of one pipeline
-  bool read_from_replica = false;
+  bool read_from_replica = false;     // a replica may lag and return deleted values; not supported in a cluster
   int64_t wait_replicas = 0;          // replicas that must acknowledge each write (WAIT)
   bool wait_aof = false;              // also wait until the write is in the append-only files (WAITAOF)
   int64_t wait_timeout_ms = 10;       // timeout of WAIT and WAITAOF
   int64_t verify_interval_ms = 1000;  // how often a connection in use checks for a restart or failover
   TlsConfig tls;
 
-  // Errors: config; the message names the field and the allowed values.
+  // Errors: config; the message names the field and the allowed values. The restrictions on read_from_replica are
+  // checked in ragfs/config/config.cc instead.
   Result<void> validate() const;
 };
 

@@ -16,7 +16,8 @@ namespace ragfs::redis {
 struct ServerIdentity {
   bool known = false;  // run_id and role are available; if not, each connection counts as a new server
   bool primary = false;
-  // The identity is hidden, and not by an ACL. Behind a proxy, the server can change while the connection stays open.
+  // The peer is assumed to be a proxy: `known` is false although no ACL denied a command. Behind a proxy, the server
+  // can change while the connection stays open.
   bool is_proxy = false;
   std::string run_id;
   std::string role;
@@ -36,7 +37,7 @@ inline constexpr size_t kIdentityReplies = 4;
 ServerIdentity parse_identity(std::span<const RespValue> replies);
 
 // Returns the value of the line "name:value" in INFO output, or "" if there is none. Other separators select a
-// field within such a value.
+// field within such a value: info_field("ip=10.0.0.1,port=6380", "port", ',', '=') returns "6380".
 std::string_view info_field(std::string_view info, std::string_view name, char field_separator = '\n',
                             char value_separator = ':');
 

@@ -32,7 +32,7 @@ Result<std::vector<SocketAddress>> addresses_of(const Endpoint& endpoint, Deadli
 int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socket_guard) {
   int fd = -1;
   {
-    const DeferFork defer_fork;
+    const DeferFork defer_fork;  // a child forked before close_on_fork() would keep the connection open
     fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) return -errno;
     socket_guard = close_on_fork(fd);
@@ -82,6 +82,7 @@ Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, 
                            : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses->size() - i));
     fd = connect_to((*addresses)[i], share, socket_guard);
   }
+  // If every address failed, `fd` is a negated errno, and the object serves only to format the error.
   std::unique_ptr<Transport> created(new Transport(fd, std::move(socket_guard), endpoint.text()));
   if (fd < 0) return created->io_error("connect", -fd);
   if (!endpoint.tls) return created;
@@ -112,7 +113,7 @@ Result<void> Transport::tls_handshake(Deadline deadline) {
   for (;;) {
     const auto progress = tls_->handshake();
     if (!progress) return fail(progress.error().code, fmt::format("redis {}: {}", server_, progress.error().message));
-    if (progress->bytes > 0) return {};
+    if (progress->bytes > 0) return {};  // the handshake has finished
     if (auto ready = wait_for(progress->want, "TLS handshake", deadline); !ready) return ready;
   }
 }
@@ -139,6 +140,7 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
 }
 
 Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadline deadline) {
+  // With TLS, decrypted data may be buffered although the socket is not readable, so the read must come first.
   if (expect_wait && tls_ == nullptr) {
     if (auto ready = wait(POLLIN, "receive", deadline); !ready) return std::unexpected(ready.error());
   }

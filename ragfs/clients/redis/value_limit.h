@@ -2,9 +2,10 @@
 //
 // Redis closes a connection whose command exceeds proto-max-bulk-len or client-query-buffer-limit. That would fail the
 // other requests on the connection and look like an outage. Neither limit can be set below 1 MiB, so smaller values
-// need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a command of
-// the same size that has no effect is sent on a separate connection. All servers of a client are assumed to have the
-// same limits. Thread-safety: all methods may be called from any thread. No lock is held during I/O.
+// need no check. For a larger one, the limits are read with CONFIG GET. If an ACL or a proxy denies that, a probe is
+// sent on a separate connection. A probe is a SET of the same size with an invalid option, which the server reads
+// completely and then rejects. All servers of a client are assumed to have the same limits.
+// Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,8 @@ namespace ragfs::redis {
 
 class ValueLimit {
  public:
-  // The margin is for the rest of the command, and for what the server has read beyond it.
+  // The server's query buffer holds more than the value: the rest of the command, and possibly the start of the next
+  // commands on the connection. The margin leaves room for both.
   static constexpr size_t kMarginBytes = size_t{32} << 10;
   static constexpr size_t kAlwaysAcceptedBytes = (size_t{1} << 20) - kMarginBytes;
 
@@ -38,6 +40,8 @@ class ValueLimit {
   Result<std::optional<Limit>> configured_limit(NodePool& pool, Deadline deadline) const;
 
  private:
+  // Sizes up to `accepted_bytes` are accepted, and sizes above `limit.max_bytes` are rejected. A size in between needs
+  // a probe. If the server's configuration can be read, the two bounds are equal.
   struct Knowledge {
     size_t accepted_bytes = kAlwaysAcceptedBytes;
     Limit limit;
@@ -45,7 +49,7 @@ class ValueLimit {
   };
 
   Result<void> check_large(std::string_view key, uint16_t slot, size_t bytes, Deadline deadline);
-  // Extends `known`, so that it decides about `bytes`.
+  // Updates `known` from the server's configuration or from a probe, so that it either accepts or rejects `bytes`.
   Result<void> learn(NodePool& pool, std::string_view key, size_t bytes, Knowledge& known, Deadline deadline) const;
 
   ClientContext& context_;

@@ -68,7 +68,8 @@ std::vector<MYSQL_BIND> make_bindings(std::span<const Param> params) {
 // a thread-local variable.
 class MariadbConnection::Call {
  public:
-  // While `connecting`, the library may open a new socket at any time, so fork() is admitted only during wait().
+  // While `connecting`, the library may open a new socket at any time, and a child of fork() must not inherit it.
+  // DeferFork therefore blocks fork(), except during wait(), which first applies close_on_fork() to the socket.
   Call(MariadbConnection& connection, Deadline deadline, bool connecting = false)
       : connection_(connection), deadline_(deadline), outer_(std::exchange(current_, this)) {
     if (connecting) defer_fork_.emplace();
@@ -99,7 +100,8 @@ class MariadbConnection::Call {
   static constinit inline thread_local Call* current_ = nullptr;
   MariadbConnection& connection_;
   const Deadline deadline_;
-  Call* const outer_;  // a signal handler may use another connection during wait()
+  // Calls can nest: wait() may run Python's signal handlers (InterruptScope), which may use another connection.
+  Call* const outer_;
   std::optional<DeferFork> defer_fork_;
 };
 
@@ -138,6 +140,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
   mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &use_tls);
   mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
   if (use_tls != 0 && !address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
+  // CLIENT_FOUND_ROWS makes an UPDATE count the matched rows, even if unchanged, as SQLite and PostgreSQL do.
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
                          address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,
@@ -160,6 +163,7 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
 std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const char* message) {
   if (timed_out_) return std::unexpected(*timed_out_);
   const ErrorCode kind = mariadb_error_code(code);
+  // The server closes the connection after a packet that is too large.
   if (kind == ErrorCode::network || kind == ErrorCode::too_large) usable_ = false;
   if (kind == ErrorCode::invalid_argument)
     return fail(kind, message);  // omits the server URL, because any HTTP client can see this error

@@ -1,11 +1,31 @@
 // FileLeaseStore: the `filesystem` lock provider. It tracks, renews and releases the lock files that this process
 // holds.
 //
-// Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
-// for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
-// other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
-// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. A
-// parked lock has been handed off and waits for a process to adopt (take over) its token; see lease_store.h.
+// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. Names
+// and contents are upstream's (docs/formats.md), so the two modules exclude each other.
+//
+// To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
+// If two processes race, at least one finds the other's file in its second search and removes its own.
+// A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
+// grants. The grants of one owner share their lock files, which are therefore reference-counted.
+//
+// Location of lock files:
+// - Only "shared" mounts, which other processes can reach, get lock files.
+// - A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent
+//   directory (lock_names.h).
+// - A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have
+//   mounted only that inner backend, and could not see a lock file outside it.
+// - A lease reports the names of its lock files to its holder, who needs them for a handoff. Its requests therefore
+//   carry the name in LockRequest::lock_path, and probe() updates it. An "automatic lock", which protects a single
+//   mutation, leaves that field empty, and targets_of() chooses the file.
+//
+// A handoff passes a lease to another process without releasing it:
+// 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
+// 2. Another process calls adopt(), which appends its adopter_suffix() to that ID with a compare-and-swap. Only one
+//    adopter can succeed. resume() does the same in the process that parked the token.
+// 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
+// An adopter can hand the lease off again, because step 1 removes its suffix.
+//
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
@@ -26,7 +46,7 @@
 namespace ragfs {
 
 class FileLeaseStore final : public LeaseStore {
-  struct File;
+  struct File;  // the in-memory state of one lock file: token and reference counts
   using FilePtr = std::shared_ptr<File>;
 
  public:
@@ -56,8 +76,9 @@ class FileLeaseStore final : public LeaseStore {
 
   // Keeps this store's locks valid while the directory that contains their files is removed or renamed.
   //
-  // The lock of the directory itself gets a second file beside the directory. The files inside are not renewed while
-  // this object exists, because a renewal could recreate one. They are restored when their directory exists again.
+  // The lock files inside the directory disappear with it; they are then "displaced". They are not renewed while this
+  // object exists, because a renewal could recreate one. A later renewal restores each one if its directory exists.
+  // Until then, the lock of the directory itself is held by a "guard": a sidecar, which is outside the directory.
   class Removal {
    public:
     Removal() = default;
@@ -80,14 +101,16 @@ class FileLeaseStore final : public LeaseStore {
   Result<Removal> begin_removal(PathView dir);
 
  private:
-  class Exclusive;
+  class Exclusive;  // scoped lock of one File; unlike mutex_, it is held across I/O
   // One lock file that a request needs.
   struct Target {
     std::string path;  // the locked path
-    std::string file;
+    std::string file;  // the path of the lock file
+    // As in LockRequest.
     bool tree = false;
     bool make_parents = true;
   };
+  // One use of a lock file. Its token is a tree lock while any reference has `tree` set.
   struct Reference {
     FilePtr file;
     bool tree = false;
@@ -96,6 +119,7 @@ class FileLeaseStore final : public LeaseStore {
   using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  // Returns the lock file of the path, if it is shared, and for a tree lock those of the shared mounts below it.
   Result<std::vector<Target>> targets_of(const LockRequest& request) const;
   Result<std::optional<LockConflict>> find_conflict(const std::vector<Target>& targets, const std::string& owner);
   // Appends the files of one request to `created` and `references`, up to the first conflict or error.
@@ -106,7 +130,10 @@ class FileLeaseStore final : public LeaseStore {
   Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
+  // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
+  // files, so only the oldest grant is used.
   References references_of(const Requests& requests, const std::string& owner) const;
   // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
   Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
@@ -115,14 +142,17 @@ class FileLeaseStore final : public LeaseStore {
   // The following require an Exclusive for `file`.
   // Writes a token with the current time. Returns false if the lock is lost.
   Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
-  // Recreates a displaced file if its directory exists again. Returns false if another owner has created the file.
+  // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
+  // Returns false if another owner has created the file. Also returns true if the directory is still missing; the file
+  // then stays `displaced`, and its guard, if any, continues to hold the lock.
   Result<bool> restore(File& file, const LockToken& token);
+  // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
   // Marks the file as invalid and erases it from files_.
   void forget(File& file);
 
   LockFileIo io_;
-  const std::string adopter_suffix_ = adopter_suffix();
+  const std::string adopter_suffix_ = adopter_suffix();  // marks the tokens that this store has adopted
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy
   // Both are bounded by the locks that LeaseManager has granted.

@@ -30,6 +30,7 @@ ProviderCapabilities capabilities_of(const MemoryTier& memory, bool has_disk) {
           .zero_copy = true,
           .enumerates = !has_disk,  // enumeration would have to read every object from disk
           .outlives_process = has_disk,
+          // The memory tier's limit includes the key, so reserve space for the longest key.
           .max_value_bytes = memory.max_object_bytes() - std::min<uint64_t>(kMaxKeyBytes, memory.max_object_bytes())};
 }
 
@@ -135,6 +136,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
       continue;
     }
     std::optional<Bytes> found = memory_->peek(key.text(), key.hash());
+    // A peek is not an access, so an object that this disk read promotes is treated like a prefetched one.
     if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, /*prefetched=*/true);
     results.emplace_back(std::move(found));
   }
@@ -143,6 +145,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
 
 Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
+  // A ChangeGuard is a counter, not a lock, so the guards can be taken in any order without deadlock.
   std::vector<SecondTier::ChangeGuard> changes;
   if (second_ != nullptr) {
     changes.reserve(items.size());
@@ -182,8 +185,10 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   auto in_memory = memory_->erase_if(predicate, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;
-  // A concurrent read may have copied a matching object from disk to memory, and eviction may have written it back.
-  // Repeat until memory has no match.
+  // The scan above and the first disk purge remove every object that was stored before this call, as CacheProvider
+  // requires. The rest of the loop is a best effort to remove objects that are put during the call, so reaching
+  // kMaxPurgeRounds is not an error. The guard does not block such puts, but it keeps their objects in memory. Only the
+  // memory scans can therefore find them; a repeated disk purge is merely a precaution.
   for (int round = 0; round < kMaxPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
     const auto on_disk = second_->purge(prefixes, deadline);
     if (!on_disk) return on_disk;

@@ -55,6 +55,7 @@ class DiskMonitor::Directory {
                                                     path_, errno_name(-result)));
   }
 
+  // Runs one check. `requested`: check_soon() was called, so the shorter interval between probes applies.
   void check(bool requested) {
     // The engine opens its files by path, so it would follow a change of the directory to another file system.
     struct stat now = {};
@@ -116,8 +117,8 @@ class DiskMonitor::Directory {
   HangWatch hang_watch_;  // required by DiskIo; the monitor times whole checks instead
   DiskFence fence_;
   DiskIo io_;
-  OwnedFd lock_fd_;
-  struct stat identity_ = {};
+  OwnedFd lock_fd_;            // the directory, for flock() during a probe
+  struct stat identity_ = {};  // of the directory when it was opened
   Deadline next_probe_ = Deadline::in_ms(0);
   Deadline next_early_probe_ = Deadline::in_ms(0);
 };

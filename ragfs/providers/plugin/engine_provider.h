@@ -1,11 +1,13 @@
 // EngineProvider: a cache provider for engines that need their own SDK: Mooncake, openYuanrong, or any plugin that
-// implements include/ragfs/ragfs_engine_v1.h.
+// implements include/ragfs/ragfs_engine_v1.h. It calls the engine through a Channel, which runs the plugin in a host
+// process or in this process.
 //
-// - Every value has an integrity tag (value_tag.h). A value with an invalid tag is read once more, then reported as a
-//   miss.
+// - Every value has an integrity tag (value_tag.h), because in some engines a get during a put can return a mixture of
+//   the old and the new value. A value with an invalid tag is read once more, then reported as a miss.
 // - A get must supply a buffer. Its size comes from a hint for the key; if it is too small, the get is repeated.
 // - Duplicate keys in a batch are sent once. For puts, the last value wins.
-// - Engines can only create absent keys atomically, so put_atomic() erases its keys first. Readers may briefly miss.
+// - An engine's only transaction, put_if_absent_tx, fails if any of its keys exists. put_atomic() therefore erases its
+//   keys first, and readers may briefly miss.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,7 +24,7 @@
 
 namespace ragfs::engine {
 
-class OffloadDisk;
+class OffloadDisk;  // manages the directory to which Mooncake offloads objects (offload_disk.h)
 
 class EngineProvider final : public CacheProvider {
  public:
@@ -57,16 +59,20 @@ class EngineProvider final : public CacheProvider {
   // The distinct keys of one call.
   struct Batch;
   EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk);
+  // The key in the engine: `key` preceded by EngineConfig::key_prefix, if that is set.
   std::string stored_key(const CacheKey& key) const;
   // Errors: invalid_argument, too_large.
   Result<void> check(const CacheKey& key, const ValueParts* value) const;
   // Errors: config if the engine's maximum value size is too small for a cache.
   Result<void> set_capabilities();
+  // These two read and update size_hints_.
   uint64_t expected_bytes(uint64_t key_hash) const;
   void record_size(uint64_t key_hash, uint64_t size);
-  // Gets the items at the indexes in `pending`, and retries those whose buffer was too small.
+  // Gets the items at the indexes in `pending`, and retries those whose buffer was too small. Returns the engine's
+  // last error message, as Channel::call() does.
   Result<std::string> fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline);
-  // Sends the puts or erases of `batch`. out[i] receives the result of item indexes[i], unless that is kNotSent.
+  // Sends the puts or erases of `batch`. out[i] receives the result of the batch's item indexes[i]. It is left
+  // unchanged if indexes[i] is kNotSent, which marks a key or value that check() rejected.
   void write_batch(Op op, Batch& batch, std::span<const size_t> indexes, std::span<Result<void>> out,
                    Deadline deadline);
   Error error_of(const ChannelItem& item, std::string_view message) const;

@@ -237,6 +237,7 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
     return done;
   }
   if (done) return done;
+  // Sending failed. Return the error only if the request is still pending, because send() then completes it.
   const MutexLock lock(mutex_);
   if (pending_.erase(request->id) == 0) return {};  // fail_pending() has already completed the request
   return done;
@@ -254,7 +255,7 @@ Result<void> HostSession::receive(Request& request, std::span<ChannelItem> items
     items[i].status = result.status;
     items[i].engine_code = result.engine_code;
     items[i].size = result.size;
-    const bool has_value = items[i].capacity > 0 && result.status == RAGFS_ENGINE_OK;
+    const bool has_value = items[i].capacity > 0 && result.status == RAGFS_ENGINE_OK;  // only gets have a capacity
     if (!has_value) continue;
     if (result.size > block.size) {
       items[i].status = RAGFS_ENGINE_INVALID_DATA;
@@ -303,11 +304,11 @@ void HostSession::watch() {
   while (open) {
     std::array<pollfd, 2> fds = {{{socket_, 0, 0}, {handover_fd_, POLLIN, 0}}};  // the socket is polled only for hangup
     (void)::poll(fds.data(), fds.size(), -1);
-    if (fds[1].revents != 0) {
+    if (fds[1].revents != 0) {  // a handover: this thread now has the reader role
       uint64_t count = 0;
       (void)!::read(handover_fd_, &count, sizeof count);
     } else if (!begin_reading()) {
-      ::poll(nullptr, 0, 1);  // a caller is reading the remaining replies
+      ::poll(nullptr, 0, 1);  // the host has hung up, but a caller is still reading; retry in 1 ms
       continue;
     }
     do {
@@ -362,6 +363,7 @@ size_t HostSession::pending_count() const {
 bool HostSession::reap(Deadline deadline) {
   while (true) {
     const pid_t ended = ::waitpid(pid_, &status_, WNOHANG);
+    // ECHILD also means that the host has exited: the application has reaped it, or ignores SIGCHLD.
     reaped_ = ended == pid_ || (ended < 0 && errno != EINTR);
     if (reaped_ || deadline.expired()) return reaped_;
     ::poll(nullptr, 0, kReapMs);  // poll, because older kernels lack pidfd

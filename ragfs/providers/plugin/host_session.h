@@ -1,9 +1,11 @@
 // HostSession: one engine host process, with its socket, its shared memory and its pending requests.
 //
-// A request's arena blocks stay allocated until its reply arrives, even if the caller has timed out. One thread at a
-// time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up. If other
-// requests are still pending when the caller is done, it hands the role to the session's thread, which reads until none
-// remain.
+// Keys and statuses travel over the socket, and values through blocks of the shared memory (the Arena). A request's
+// blocks stay allocated until its reply arrives, even if the caller has timed out.
+//
+// One thread at a time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up.
+// If other requests are still pending when the caller is done, it hands the role to the session's thread, which reads
+// until none remain.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -58,11 +60,14 @@ class HostSession {
     OneShotEvent completed;
   };
   static constexpr size_t kMaxPending = 4096;
-  // Sends at most kMaxItems items. Errors: unavailable; timeout; would_block if there is no arena space by
-  // `space_deadline`, or if kMaxPending requests are pending.
+  // Sends at most kMaxItems items, without waiting for the reply. `space_deadline` limits the wait for arena space.
+  // `deadline` limits the wait for room in the socket, and the host uses the remaining time as the engine's timeout.
+  // With expired deadlines, the request is still sent if that needs no waiting.
+  // Errors: unavailable; timeout; would_block if there is no arena space in time, or kMaxPending requests are pending.
   Result<std::shared_ptr<Request>> send(Op op, std::span<const ChannelItem> items, Deadline space_deadline,
                                         Deadline deadline);
-  // Two-step form of send(), for a request that other threads already wait for. An error also completes the request.
+  // Two-step form of send(). GetBatcher creates a batch's request first, so that all callers in the batch can wait for
+  // it before one of them sends it. An error also completes the request, which wakes those callers.
   std::shared_ptr<Request> prepare() const { return std::make_shared<Request>(arena_); }
   Result<void> send(const std::shared_ptr<Request>& request, Op op, std::span<const ChannelItem> items,
                     Deadline space_deadline, Deadline deadline);
@@ -71,6 +76,7 @@ class HostSession {
   Result<void> receive(Request& request, std::span<ChannelItem> items, Deadline deadline, size_t first = 0);
   // Waits for the reply without copying results. Returns false at the deadline.
   bool wait(Request& request, Deadline deadline);
+  // Combines this session's concurrent single-key gets into one request.
   GetBatcher& get_batcher() { return *get_batcher_; }
 
   const Abilities& abilities() const { return abilities_; }
@@ -95,7 +101,8 @@ class HostSession {
   Result<void> send_frame(std::string_view frame, Deadline deadline);
   // Takes the reader role. Returns false if another thread has it.
   bool begin_reading();
-  // Releases the reader role and returns true, unless requests are pending.
+  // Releases the reader role and returns true if no request is pending. Otherwise the caller keeps the role, and must
+  // continue to read or hand it over.
   bool end_reading();
   // Waits for one reply and delivers it. Returns false if the connection is closed.
   bool receive_one();

@@ -15,7 +15,8 @@ constexpr int64_t kDiskOpenMs = 10'000;  // the longest that a hung disk delays 
 constexpr int64_t kDiskCallMs = 6'000;   // a call to a dead master takes four seconds to fail
 constexpr int64_t kSpaceProbeIntervalMs = 1'000;
 constexpr int kFullProbesBeforeRestart = 3;
-// The master drops an offload task that is older than ten minutes, and may look for them only every ten minutes.
+// How long an object can stay queued for the disk. The master drops such offload tasks after ten minutes, and may check
+// their age only every ten minutes.
 constexpr int64_t kOffloadTaskLifetimeMs = 1'200'000;
 
 }  // namespace
@@ -34,6 +35,7 @@ Result<std::shared_ptr<DiskMonitor>> OffloadDisk::open_monitor(bool attach, Dead
   const Result<void> opened = monitor->wait_until_open(deadline);
   if (opened) return monitor;
   monitor->stop();
+  // `wake` refers to this object, which a hung monitor thread may outlive.
   monitor->unwatch();
   (void)monitor->wait_until_closed(deadline);  // so that the operator can unmount the disk
   const MutexLock lock(mutex_);
@@ -126,9 +128,12 @@ void OffloadDisk::update_state() {
                           Deadline::in_ms(0));
     }
   }
+  // drain() leaves a file named DRAIN in the directory, so that the disk stays out of service after a restart.
   if (state_ == State::serving && monitor_->found_drain_file()) {
     take_out_of_service(State::draining, "it contains the file DRAIN", Deadline::in_ms(0));
   }
+  // Keep monitoring during a drain's grace period, while the host still uses the disk. Then stop the monitor, because
+  // its open descriptors would keep the operator from unmounting the file system.
   if (monitor_ != nullptr && state_ != State::serving && (unmount_at_.expired() || !mounted_)) monitor_->stop();
   if (state_ == State::draining && released()) state_ = State::drained;
 }
@@ -157,11 +162,13 @@ void OffloadDisk::unmount() {
     if (closing_) return;
     reason = reason_;
     if (reply) {
+      // mounted_ is already false if the host restarted during the call. The queued objects are then gone.
       if (mounted_) queued_until_ = Deadline::in_ms(kOffloadTaskLifetimeMs);
       mounted_ = false;
       full_probes_ = 0;
     } else {
       unmount_failures_.fetch_add(1, std::memory_order_relaxed);
+      // Retry for config_.timeout_ms after the first failure. Then restart the host, which also releases the disk.
       first_failure = restart_at_.is_never();
       give_up = mounted_ && restart_at_.expired();
       if (first_failure || give_up) restart_at_ = Deadline::in_ms(config_.timeout_ms);
@@ -186,6 +193,7 @@ void OffloadDisk::probe_space() {
     const MutexLock lock(mutex_);
     next_call_ = Deadline::in_ms(kSpaceProbeIntervalMs);
     full_probes_ = !reply && reply.error().code == ErrorCode::full ? full_probes_ + 1 : 0;
+    // attach() restarts the host itself.
     if (full_probes_ < kFullProbesBeforeRestart || queued_until_.expired() || attaching_) return;
     queued_until_ = Deadline::in_ms(0);
   }
@@ -269,6 +277,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
     if (!restarted && state_ == State::serving) {
       take_out_of_service(State::absent, restarted.error().message, Deadline::in_ms(0));
     }
+    // Even after a successful restart, the new monitor may already have fenced the disk.
     if (state_ != State::serving) {
       const bool timed_out = !restarted && restarted.error().code == ErrorCode::timeout;
       return fail(timed_out ? ErrorCode::timeout : ErrorCode::unavailable,

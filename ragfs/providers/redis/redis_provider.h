@@ -1,11 +1,13 @@
 // RedisProvider: stores cache objects in Redis or Valkey, in standalone, Sentinel or cluster mode.
 //
-// A faulty proxy can drop or reorder replies, so every reply is checked against its request. Each stored value ends
-// with an 8-byte hash of its key, and each write is followed by a PING with a unique token. Proxies do not
-// echo the token, so there the reply only has to be PONG.
+// Redis replies carry no request ID, and a faulty proxy can drop or reorder them. Two checks detect this:
+// - Each stored value ends with an 8-byte hash of its key, which a read verifies.
+// - Each write is followed by a PING with a unique token, which the server echoes. A proxy that is recognized as one
+//   (is_behind_proxy()), such as twemproxy, gets a plain PING instead. That check is weaker: any PONG satisfies it.
 //
-// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value (may_resurrect).
-// Reads and deletes are retried after a lost connection; puts are never retried.
+// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value, which is reported
+// as ProviderCapabilities::may_resurrect.
+// Reads and deletes are retried after a lost connection. A put that was sent is not, because its outcome is unknown.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -73,6 +75,7 @@ class RedisProvider final : public CacheProvider {
   // Checks a value of `bytes` for `key`. Errors: invalid_argument, and those of ValueLimit::check().
   Result<void> validate_put(const CacheKey& key, size_t bytes, Deadline deadline);
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
+  // `repeatable`: the commands are safe to execute twice, so they are resent after a lost connection.
   Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
                                        Deadline deadline);
   // Like write(), for a batch with one command per item.

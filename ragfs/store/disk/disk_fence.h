@@ -1,4 +1,5 @@
-// DiskFence: decides from I/O errors whether a disk has failed. A fence is final for this object.
+// DiskFence: decides from I/O errors whether a disk has failed, and then "fences" it: fenced() becomes true, and the
+// disk tier stops using the disk. A fence is final for this object.
 //
 // Every failed system call is passed to report(), which makes no system call and does not wait for a check. Depending
 // on errno_class(), an error is ignored, fences immediately, or triggers a check.
@@ -109,7 +110,8 @@ class DiskFence {
   int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
   // Returns 0 or an errno.
   int stat_directory();
-  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request.
+  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request. Also returns false if
+  // there is no descriptor, which syncfs needs.
   bool acquire_sync_slot(const CheckRequest& pending) RAGFS_EXCLUDES(mutex_);
 
   PosixFiles& files_;

@@ -1,10 +1,12 @@
 // DiskIo: the system calls that the disk tier makes on its directory.
 //
-// Calls are registered with the HangWatch while they run, and failures are counted and reported to the DiskFence. Once
-// the directory is fenced, calls return -ECANCELED without reaching the device.
+// Running calls are registered with the HangWatch, so that a hung disk can be detected by their age. Failures are
+// counted and reported to the DiskFence, which decides whether the disk has failed. Once the directory is fenced, calls
+// return -ECANCELED without reaching the device.
 //
-// File names are relative to the directory. Methods return 0 or a byte count on success, and a negated errno on
-// failure. A short transfer is not reported as a disk error.
+// File names are relative to the directory. A method that takes a descriptor uses `name` only for logging. Methods
+// return 0 or a byte count on success, and a negated errno on failure. A short transfer is not reported as a disk
+// error.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -44,7 +46,8 @@ class DiskIo {
   RingPool::Outcome read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
                                    std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
                                    ssize_t& got);
-  bool is_kernel() const { return files_.is_kernel(); }  // false if the descriptors must not bypass PosixFiles
+  // True if descriptors may be passed directly to the kernel, as read_cached() and read_with_ring() do.
+  bool is_kernel() const { return files_.is_kernel(); }
   // Returns 0 if all of `data` was written. A short write returns -ENOSPC, which is how the next write would fail.
   int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
   // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.

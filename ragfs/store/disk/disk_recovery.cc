@@ -36,7 +36,6 @@ Result<uint32_t> DiskRecovery::prepare(OwnedDirectory& directory, TombstoneLog& 
   return next_id;
 }
 
-// Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
 Result<uint32_t> DiskRecovery::scan_directory() {
   std::vector<std::string> names;
   if (const int result = io_.list(names); result < 0) {
@@ -54,6 +53,7 @@ Result<uint32_t> DiskRecovery::scan_directory() {
     for (const auto& id : {data, temporary, parse_bucket_id(name, ".meta"), parse_bucket_id(name, ".data.bad")}) {
       if (id) next_id = std::max(next_id, *id + 1);
     }
+    // BucketWriter commits a bucket by renaming its .tmp file to .meta. Without a .meta file, it is incomplete.
     if (temporary || (data && !with_meta.contains(*data))) {
       const int result = io_.unlink(name);
       if (result == 0) counters_.add(DiskCounter::orphans_removed);
@@ -74,7 +74,8 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
   if (!begun || (directory.was_clean() && !config_.attach)) return begun;
   const int probed = prober.probe();
-  if (errno_class(-probed) == ErrnoClass::ignore) return {};  // passed, or an error such as ENOSPC
+  // The class `ignore` contains success (0) and the errors that do not indicate a disk failure, such as ENOSPC.
+  if (errno_class(-probed) == ErrnoClass::ignore) return {};
   return fail(ErrorCode::io,
               fmt::format("{}: the disk failed a write and read-back test{} ({}); repair or replace the disk",
                           config_.directory, config_.attach ? "" : " after an unclean shutdown", errno_name(-probed)),
@@ -109,7 +110,6 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
   return started;
 }
 
-// For starting on a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
 bool DiskRecovery::free_some_space() {
   if (files_.remove_one_quarantined()) return true;
   if (bucket_ids_.empty()) return false;

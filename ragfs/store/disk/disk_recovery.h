@@ -3,9 +3,11 @@
 // prepare() does the work that must precede the first request: it deletes the files of interrupted writes, records the
 // start of this run and loads the tombstone log. A background thread then indexes the buckets while the tier is already
 // serving. Damaged buckets are quarantined (renamed to `*.bad`). A bucket that cannot be read is left unchanged,
-// because the error may be transient. It becomes a stray: while one exists, every erase logs a tombstone.
+// because the error may be transient. It becomes a stray (bucket_files.h): it is not in the index, but a later run may
+// recover it. While a stray exists, every erase therefore logs a tombstone, even for a key that is not in the index.
 //
-// With DiskTierConfig::attach, the background thread deletes the buckets instead, because they have missed deletes.
+// With DiskTierConfig::attach, the background thread deletes the buckets instead. Keys may have been erased while the
+// disk was out of service, and the directory has no tombstones for them.
 //
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once
@@ -50,9 +52,13 @@ class DiskRecovery {
   int64_t duration_ns() const { return duration_ns_.load(); }
 
  private:
+  // Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
   Result<uint32_t> scan_directory();
+  // Records the start of this run. After an attach or an unclean shutdown, also tests the disk with `prober`.
   Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
+  // Loads the logged tombstones and starts the log. If the log is damaged or missing, quarantines all buckets.
   Result<void> open_log(TombstoneLog& tombstones);
+  // For a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
   bool free_some_space();
   void run();
   void recover_bucket(uint32_t id);

@@ -30,7 +30,8 @@ namespace ragfs {
 
 class DiskTier {
  public:
-  // Locks the directory and starts recovery in the background. `index` must be unused.
+  // Locks the directory and starts recovery in the background. `index` must be newly constructed. It is a
+  // parameter so that the caller (DiskShard) can keep its own reference.
   // Errors: config, unavailable (drained), and those of OwnedDirectory::open() and DiskRecovery::prepare().
   static Result<std::unique_ptr<DiskTier>> open(DiskTierConfig config, DiskTierEvents events,
                                                 PosixFiles& files = PosixFiles::system(),
@@ -46,8 +47,8 @@ class DiskTier {
 
   // Writes the records as one bucket, evicting first if necessary, and returns how many became readable. Blocks until
   // the bucket is durable. The sum of DiskRecord::disk_bytes() must not exceed max_record_bytes().
-  // A record that is erased during the call never becomes readable. To cover earlier deletes, `is_live` is called once
-  // per record and must return false if the key was deleted or replaced.
+  // A record that is erased during the call never becomes readable. A delete that came before the call is detected
+  // through `is_live`. It is called once per record and must return false if the key was deleted or replaced.
   // Errors: unavailable (fenced, suspended or closed), full, io.
   Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live) {
     return writer_->write(records, is_live);
@@ -56,12 +57,13 @@ class DiskTier {
 
   // Deletes all records of `hash` up to and including `generation`. If such a record may be on disk, also logs a
   // tombstone and waits for it. Returns false if the tombstone is not written by the deadline. A crash could then bring
-  // the record back, but only under a new incarnation.
+  // the record back. That is safe, because a crash changes the incarnation, and the cache then begins a new epoch.
   bool erase(uint64_t hash, uint64_t generation, Deadline deadline);
 
   // Physically removes all keys that start with one of `prefixes`, including records that were already deleted. Every
   // bucket that contains one is removed, and its other records are passed to DiskTierEvents::reinsert. Quarantined
-  // files are removed too. Waits for recovery first. Returns the number of live records purged.
+  // files (damaged buckets, renamed to `*.bad`) are removed too. Waits for recovery first. Returns the number of live
+  // records purged.
   // Errors: timeout (retry), unavailable (fenced, suspended or closed), io (a file cannot be read or removed).
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
@@ -69,11 +71,12 @@ class DiskTier {
   bool has_drain_file();
   // Creates the DRAIN file, which keeps later runs from using the directory. Blocks if the disk hangs. Errors: io.
   Result<void> create_drain_file();
-  // Suspends the directory while a system call hangs, and resumes it afterwards. Returns true if it is suspended.
-  // SecondTier's control thread calls this periodically.
+  // Suspends the tier while a system call hangs, and resumes it afterwards. A suspended tier starts no new I/O.
+  // Returns true if it is suspended. SecondTier's control thread calls this periodically.
   bool check_for_hangs();
-  // After a fence: frees the index and closes idle descriptors. Call it repeatedly to close the others. If close()
-  // has returned, the result tells whether all are closed.
+  // After a fence: frees the index and closes the descriptors that are not in use. A running read or purge may still
+  // hold descriptors, so call this repeatedly. Returns true if all are closed. The result is reliable only after
+  // DiskTier::close() has returned, because the tier's own threads also hold descriptors.
   bool release();
   // Stops all threads. Marks the directory as clean if recovery finished and all tombstones are durable. Idempotent.
   void close(Deadline deadline);
@@ -82,7 +85,9 @@ class DiskTier {
   // Returns false if recovery is still running at the deadline.
   bool wait_recovered(Deadline deadline) { return status_.wait_recovered(deadline); }
   DiskIndex& index() { return *index_; }
+  // The directory's ID and incarnation. Unrelated to the owners (accounts) of the memory tier.
   const OwnerRecord& owner() const { return directory_.owner(); }
+  // True if the previous run shut down cleanly.
   bool was_clean() const { return directory_.was_clean(); }
   DiskFence& fence() { return fence_; }
   const DiskFence& fence() const { return fence_; }

@@ -36,10 +36,11 @@ class TombstoneLog {
   // Reads the log without modifying it. Errors: io.
   Result<Loaded> load();
   // Writes a new log that contains `kept`, and starts the thread. If load() reported `damaged` or `missing`, all
-  // existing buckets must be quarantined first. Errors: full, io.
+  // existing buckets must first be quarantined (renamed to `*.bad`, see bucket_files.h). Errors: full, io.
   Result<void> start(const std::vector<Tombstone>& kept);
 
-  // Returns true once the tombstone is written. Otherwise it stays pending and is written later.
+  // Returns true once the tombstone is written. After a timeout it stays pending and is written later. It is dropped,
+  // and counted in failures(), if too many are pending or the log is closed or abandoned.
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
   // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);
@@ -48,14 +49,17 @@ class TombstoneLog {
   // Waits for pending tombstones, stops the thread and syncs. Returns true if all tombstones are durable.
   bool close(Deadline deadline);
 
+  // The numbers of tombstones in the file, of tombstones not yet written, and of failed writes and dropped tombstones.
   uint64_t records() const { return records_.load(std::memory_order_relaxed); }
   uint64_t pending() const;
   uint64_t failures() const { return failures_.load(std::memory_order_relaxed); }
 
  private:
   void run();
+  // Returns false if the write failed; run() then retries the whole batch.
   bool write_batch(const std::vector<Tombstone>& batch);
   void compact(uint64_t oldest_generation);
+  // Atomically replaces the log with one that contains `kept`, and reopens it. Returns 0 or a negated errno.
   int rewrite_file(const std::vector<Tombstone>& kept);
 
   DiskIo& io_;
@@ -66,7 +70,7 @@ class TombstoneLog {
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
   uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;       // tombstones accepted so far
   uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;        // of these, the number written, in order
-  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // the last of these whose append() timed out
+  uint64_t overdue_ RAGFS_GUARDED_BY(mutex_) = 0;        // appended_ of the latest append() that timed out
   uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;  // a generation; 0 = no compaction is requested
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -8,10 +8,12 @@ namespace ragfs {
 
 namespace {
 
-// Memory is committed in steps proportional to the table's size. Tables of at least this size use huge pages.
+// Tables of at least this size use huge pages. Smaller ones use small pages, which waste less memory.
 constexpr size_t kMinHugePageTableBytes = 4 * kHugePageBytes;
 
-// Grows `committed` so that at least `needed` bytes of the range are usable.
+// Grows `committed` so that at least `needed` bytes of the range are usable. Returns false if the range is exhausted or
+// the commit fails. Takes one step, which is enough because callers add one bucket at a time. The step is at most 1/16
+// of the committed size but at least a page. With huge pages, it extends to the next huge page boundary instead.
 bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
   if (needed <= committed) return true;
   size_t step = std::max(std::bit_floor(committed / 16), kPageBytes);
@@ -29,6 +31,7 @@ bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
 Result<EntryTable> EntryTable::create(size_t max_entries) {
   EntryTable table;
   table.bucket_limit_ = std::max<size_t>(max_entries / kEntriesPerBucket, 64);
+  // One overflow bucket per four buckets, plus a minimum for small tables.
   table.overflow_limit_ = static_cast<uint32_t>(std::min<size_t>(table.bucket_limit_ / 4 + 64, UINT32_MAX / 2));
   for (auto [range, buckets] : {std::pair{&table.range_, table.bucket_limit_},
                                 std::pair{&table.overflow_range_, size_t{table.overflow_limit_}}}) {
@@ -39,7 +42,8 @@ Result<EntryTable> EntryTable::create(size_t max_entries) {
   }
   table.buckets_ = reinterpret_cast<Bucket*>(table.range_.base());
   table.overflow_ = reinterpret_cast<Bucket*>(table.overflow_range_.base());
-  // A lock-free lookup may follow the link of a bucket that is being reused, so the first pages are always committed.
+  // Commit the first page of both ranges; bucket 0 is in use from the start. Pages stay committed until the table is
+  // destroyed, so a lock-free lookup can safely follow a stale link to an overflow bucket that was freed or reused.
   if (!commit_to(table.range_, table.committed_, sizeof(Bucket)) ||
       !commit_to(table.overflow_range_, table.overflow_committed_, sizeof(Bucket))) {
     return fail(ErrorCode::full, "out of memory for a shard's index");
@@ -161,6 +165,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
   for (const auto& slot : next.slots) {
     if (const uint64_t word = slot.load(std::memory_order_relaxed); word != 0 && !is_link(word)) return;
   }
+  // Unlink the empty bucket. Its last slot, which is 0 or a link to the rest of the chain, replaces the link to it.
   auto& rest = next.slots[kSlots - 1];
   last.store(rest.exchange(0, std::memory_order_acq_rel), std::memory_order_release);
   free_overflow_.push_back(static_cast<uint32_t>(link >> 1));
@@ -169,6 +174,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
 void EntryTable::grow() {
   const size_t n = bucket_count();
   if (n >= bucket_limit_ || !commit_to(range_, committed_, (n + 1) * sizeof(Bucket))) return;
+  // The new bucket n takes its entries from bucket n - half. The two indexes differ only in the bit `half`.
   const size_t half = std::bit_floor(n);
   split(n - half, n, half);
 }

@@ -1,7 +1,11 @@
 // MemoryShard: the index, eviction queues and lock for one hash partition of a MemoryTier.
 //
-// It does not allocate or free entries. Every returned Entry* carries a reference, which the caller drops outside the
-// lock.
+// It does not allocate or free entries. The index holds one reference on each of its entries. Every returned Entry*
+// carries a reference, which the caller drops outside the lock: a new one after a lookup, the index's after a removal.
+//
+// Lookups first search the index without the lock. That is safe during a concurrent removal, because an entry's memory
+// is never unmapped and the reader checks the index again after taking its reference (entry_table.h). Such a lookup can
+// miss an entry that is present, so find() repeats a miss under the lock.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -27,14 +31,17 @@ class alignas(64) MemoryShard {
   struct Linked {
     bool done = false;  // false if the index is out of memory
     Entry* replaced = nullptr;
-    int64_t index_bytes = 0;  // growth of the index and ghost table since the last report
+    // Growth of the index and of the table of recently evicted keys (the ghosts of s3_fifo.h) that no earlier call has
+    // reported. The caller counts it against the tier's capacity. Always 0 if an entry was replaced.
+    int64_t index_bytes = 0;
   };
 
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
     if (Entry* entry = table_.find_unlocked(key, hash)) return entry;
     return find_locked(key, hash);
   }
-  // A lock-free lookup that ignores the key. nullptr does not prove absence.
+  // A lock-free lookup that does not compare keys, so the entry may belong to another key with the same hash. nullptr
+  // does not prove absence.
   Entry* find_by_hash(uint64_t hash) const noexcept {
     return table_.find_unlocked(hash, [](const Entry&) { return true; });
   }
@@ -49,16 +56,20 @@ class alignas(64) MemoryShard {
   Linked link(Entry* entry) RAGFS_EXCLUDES(lock_);
   // Removes and returns the key's entry, or returns nullptr.
   Entry* unlink(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
-  // Removes this exact entry. Returns false if it is no longer in the index.
+  // Removes this exact entry, and the caller receives the index's reference. Returns false if it is not in the index.
   bool unlink_exact(Entry* entry) RAGFS_EXCLUDES(lock_);
-  // Replaces `from` with its copy `to`. On success, the index takes over the caller's reference on `to`, and the caller
-  // receives the index's reference on `from`. Returns false if `from` is no longer in the index.
+  // Replaces `from` with its copy `to`; the tier moves entries this way to empty a fragmented slab. On success, the
+  // index takes over the caller's reference on `to`, and the caller receives the index's reference on `from`. Returns
+  // false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
-  // Removes victims until they total `want_bytes` or fill `out`, and returns their number. With `force`, a scan that
-  // finds no victim takes the least used unpinned entry.
+  // Moves the entries that S3Fifo::evict() selects from the index to `out`, until they total `want_bytes` or fill
+  // `out`, and returns their number. It stops early if S3Fifo's bounded scan finds no entry to evict. With `force`,
+  // such a scan takes the least used unpinned entry that it saw. `scope` can restrict the eviction to one owner.
   size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
       RAGFS_EXCLUDES(lock_);
-  // Pins a batch of entries starting at `bucket`, and advances `bucket`. Returns false at the end of the table.
+  // Iterates over the index: stores the next batch of entries in `out` and advances the cursor `bucket`, which is a
+  // hash bucket number and starts at 0. A batch may be empty. Returns false when no entries are left.
+  // `out` must be empty, because every entry in it receives a reference.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
@@ -73,7 +84,7 @@ class alignas(64) MemoryShard {
   EntryTable table_;  // modified under lock_, read without it
   SpinLock lock_;
   S3Fifo fifo_ RAGFS_GUARDED_BY(lock_);
-  size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);
+  size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);  // the total size as of the last Linked::index_bytes
 };
 
 }  // namespace ragfs

@@ -66,7 +66,7 @@ struct MemoryTierStats {
   uint64_t objects = 0;
   uint64_t capacity_bytes = 0;
   uint64_t resident_bytes = 0;  // all memory; exceeds the capacity only by index growth
-  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables
+  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables (s3_fifo.h)
   uint64_t detached_bytes = 0;  // the part in removed or replaced objects that readers still hold
 };
 
@@ -75,7 +75,7 @@ class MemoryTier {
   struct PutOptions {
     int64_t expires_at_ns = 0;  // monotonic time, 1 ms resolution; not extended by hits; 0 = never
     bool preferred = false;     // evicted later than other objects
-    bool prefetched = false;    // evicted early unless it is requested (probation; see s3_fifo.h)
+    bool prefetched = false;    // evicted early unless it gets a hit (probation; see s3_fifo.h)
     uint64_t user_data = 0;     // initial value of the object's Bytes::user_data()
   };
   // The views need to be valid only during the call. The value is `head` followed by `tail`.
@@ -96,6 +96,7 @@ class MemoryTier {
   // Returns nullopt for a miss. The value stays valid, and counts against the capacity, until its last Bytes is gone.
   std::optional<Bytes> get(std::string_view key, uint64_t hash);
   // Looks up by hash alone, without comparing keys. Returns an empty Bytes if nothing is found. Counts only hits.
+  // Hashes can collide, so the caller must verify the object.
   Bytes get_by_hash(uint64_t hash) noexcept;
   // True only if get() would miss for every key with this hash. A true result counts as a miss.
   bool is_absent(uint64_t hash) noexcept;
@@ -160,10 +161,13 @@ class MemoryTier {
   uint64_t expiry_ms(int64_t expires_at_ns) const noexcept;
   bool is_expired(const Entry* entry) const noexcept;
 
+  // An Entry (entry.h) is the stored form of one object. The index is the set of the shards' hash tables.
   EvictedObject describe(const Entry& entry) const noexcept;
+  // Validates the sizes of the key and the value. Calls reject() for an object that is too large.
   Result<void> check(const Item& item);
   // Returns an initialized entry with one reference, or nullptr if no memory could be freed.
   Entry* make_entry(const Item& item);
+  // Allocates a cell for `key`, evicting and defragmenting as needed. Returns nullptr if that frees too little memory.
   void* allocate(size_t bytes, std::string_view key);
   // Updates the accounting after a link (an insertion into a shard) and releases the replaced entry. After a successful
   // link it must not access `entry`, which another thread may already have evicted.
@@ -172,6 +176,7 @@ class MemoryTier {
   bool erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate);
   // Updates the accounting for an entry that was removed from the index, and drops the index's reference.
   void release_unlinked(Entry* entry) noexcept;
+  // Fails a put with too_large or full: erases the key's old value, counts the rejection and returns the error.
   Result<void> reject(const Item& item, ErrorCode code);
   // Removes up to about `want_bytes` of entries from the next shard that yields any. Returns their number.
   size_t take_victims(uint64_t want_bytes, std::span<Entry*> victims);
@@ -183,6 +188,7 @@ class MemoryTier {
   // Defragments: moves the entries out of a sparsely used slab (a block of equal cells). Returns true if it is empty.
   bool drain_one_slab();
   void relocate_entry(Entry* entry);
+  // For put_atomic(): locks the shards of all entries, removes all old values, and only then inserts the new ones.
   Result<void> link_all(std::span<Entry* const> entries);
 
   const MemoryTierConfig config_;
@@ -195,8 +201,8 @@ class MemoryTier {
   alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};
-  std::atomic<bool> draining_{false};
-  std::atomic<size_t> drain_retry_threshold_{0};  // after a failed drain, the fragmented bytes needed to try again
+  std::atomic<bool> draining_{false};             // a thread is in drain_one_slab(); unrelated to draining a disk
+  std::atomic<size_t> drain_retry_threshold_{0};  // fragmented bytes needed to retry a failed drain_one_slab()
 };
 
 }  // namespace ragfs

@@ -23,6 +23,8 @@ constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // huge pages start here
 
 size_t round_up(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * unit; }
 
+// A slab is normally 1/kSlabsPerBudget of the budget (`fine`). A small budget gets larger slabs than that (`coarse`):
+// up to kSmallSlabBytes, as long as kMinSlabs of them fit. The result is a power of two from a page to a huge page.
 size_t pick_slab_bytes(size_t budget_bytes) {
   const size_t fine = std::min(budget_bytes / kSlabsPerBudget, kHugePageBytes);
   const size_t coarse = std::min(budget_bytes / kMinSlabs, kSmallSlabBytes);
@@ -99,7 +101,7 @@ char* SlabHeap::first_cell_of(const SizeClass& size_class, uint32_t number) cons
 uint32_t SlabHeap::number_of(const SizeClass& size_class, const Entry* entry) const noexcept {
   const auto offset = static_cast<size_t>(reinterpret_cast<const char*>(entry) - range_.base());
   if (!size_class.large) return static_cast<uint32_t>(offset >> slab_shift_);
-  const int span_shift = std::countr_zero(size_class.cell_bytes);
+  const int span_shift = std::countr_zero(size_class.cell_bytes);  // the size of a span is a power of two
   return size_class.first_span + static_cast<uint32_t>((offset - size_class.spans_offset) >> span_shift);
 }
 
@@ -112,6 +114,7 @@ void SlabHeap::drop() noexcept {
 bool SlabHeap::charge(size_t bytes) noexcept {
   size_t seen = resident_.load(std::memory_order_relaxed);
   do {
+    // A charge of 0 (a reused span that needs no more pages) succeeds even if charge_external() exceeded the limit.
     if (bytes != 0 && seen + bytes > budget_ - budget_ / kHeadroomShare) return false;
   } while (!resident_.compare_exchange_weak(seen, seen + bytes, std::memory_order_relaxed));
   return true;
@@ -167,6 +170,7 @@ size_t SlabHeap::reclaim(size_t bytes) {
 
 void SlabHeap::trim() {
   const size_t empty = empty_resident_.load(std::memory_order_relaxed);
+  // Release down to half of the threshold, so that the next empty slab does not trigger another release.
   if (empty > budget_ / 16) reclaim(empty - budget_ / 32);
 }
 
@@ -257,6 +261,8 @@ void* SlabHeap::take_small(SizeClass& size_class) {
   if (number == kNone) return nullptr;
   Slab& info = slab(number);
   const auto cell_bytes = static_cast<int64_t>(size_class.cell_bytes);
+  // Only partly used slabs count as fragmented. Add all cells when a slab stops being empty; free_cell() subtracts them
+  // when it is empty again.
   if (info.used == 0) add_fragmented(size_class, cell_bytes * size_class.cells_per_slab);
   void* cell = info.free_cells;
   if (cell != nullptr) {
@@ -368,6 +374,8 @@ void SlabHeap::release_entry(BytesOwner* owner) noexcept {
 }
 
 void SlabHeap::detach(Entry* entry) noexcept {
+  // The index's reference keeps release_entry() from running before kDetached is set. A reader that takes its reference
+  // after this check is not counted, so detached_ may be too low.
   if (entry->refs() > 1) {
     detached_.fetch_add(entry->bytes(), std::memory_order_relaxed);
     entry->set_state(Entry::kDetached);

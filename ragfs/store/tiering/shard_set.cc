@@ -99,16 +99,18 @@ Result<void> ShardSet::attach(std::string_view directory, Deadline deadline) {
 Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   const std::shared_ptr<DiskShard> old = slot.shard();
   if (old->usable()) return {};
+  // Only a shard that never opened its disk, or has fenced it, can be replaced. Any other unusable shard is being
+  // drained, or is suspended because a system call hangs.
   if (old->disk() != nullptr && !old->disk()->fence().fenced()) {
     return fail(ErrorCode::would_block,
                 fmt::format("{} is {}; it can be attached after `ragfs disk drain` has finished", old->directory(),
                             old->describe().state == ProviderDisk::State::draining ? "draining" : "suspended"));
   }
   // Continue even if a call on the old disk hangs, because another disk may now be mounted in its place.
-  old->drain(0);
+  old->drain(0);  // ends the old shard's writer thread, which closes the fenced disk
   old->wait_released(Deadline::earlier(deadline, Deadline::in_ms(kReleaseWaitMs)));
   DiskShard::Config config = slot.config;
-  config.disk.attach = true;
+  config.disk.attach = true;  // discards the objects on the disk, which may be stale
   const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, deadline);
   if (shard->disk() == nullptr) {
     const MutexLock lock(slot.mutex);
@@ -151,7 +153,8 @@ void ShardSet::tick() {
   std::vector<std::shared_ptr<DiskShard>> shards = all();
   {
     const MutexLock lock(mutex_);
-    shards.insert(shards.end(), replaced_.begin(), replaced_.end());  // so that none is destroyed under the lock
+    // Replaced shards get a tick too. The copies also keep erase_if() from destroying a shard under the lock.
+    shards.insert(shards.end(), replaced_.begin(), replaced_.end());
     std::erase_if(replaced_, [](const auto& shard) { return shard->wait_released(Deadline::in_ms(0)); });
   }
   for (const auto& shard : shards) shard->tick();
