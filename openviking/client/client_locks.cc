@@ -37,7 +37,8 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   while (text.size() > 1 && text.ends_with('/')) text.pop_back();
   if (!text.starts_with('/')) return fail_with("ValueError", "pathlock request.path must be an absolute path");
   ResolvedPath location;
-  // A path outside all mounts can be locked, unless it is malformed: `location` would then be the root.
+  // A path outside all mounts can be locked too; `location.mount.file_system` is then nullptr. A malformed path is
+  // rejected, because `location` would be the root.
   if (auto resolved = resolver_.resolve(text, ClientOp::other, location);
       !resolved && (resolved.error().type != "AGFSMountPointNotFoundError" || !Path::parse(text))) {
     return std::unexpected(resolved.error());

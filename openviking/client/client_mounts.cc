@@ -22,7 +22,8 @@ Result<void> make_guard_file(FileSystem& file_system) {
   const Result<FileInfo> existing = file_system.stat(Context(), guard);
   if (existing) return {};
   // Backends set EACCES if the credentials are valid but lack a permission, so create() may still be allowed. Any other
-  // permission_denied means invalid credentials, and create() would fail too. After a timeout, it would wait as long.
+  // permission_denied, such as for invalid credentials or from a database, concerns all files, so create() would fail
+  // too. After a timeout, it would wait as long.
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);

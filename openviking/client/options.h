@@ -37,9 +37,9 @@ struct Options {
   std::vector<std::string> bypass_prefixes;
   // OpenViking's `traversal_mode: cached_traversal`: grep reads through the cache (MountConfig::cached_grep).
   bool cached_traversal = false;
-  std::shared_ptr<const KeyRing> keys;     // for all mounts except queues; nullptr = no encryption
+  std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
   GitOptions git;
-  std::vector<std::string> warnings;       // about options that have no effect
+  std::vector<std::string> warnings;  // about options that have no effect
 
   bool has_redis() const { return runtime && runtime->provider == "redis"; }
 };

@@ -43,8 +43,8 @@ GitChanges changes_between(const GitFiles& before, const GitFiles& after) {
   return changes;
 }
 
-// Runs the writes and deletions of a restore. If a step fails after kStallMs or is interrupted, the remaining steps
-// fail without being tried. Otherwise an unresponsive server would cost one timeout per file.
+// Runs the writes and deletions of a restore. If a step fails after kStallMs, the remaining steps fail without being
+// tried. Otherwise an unresponsive server would cost one timeout per file.
 class StallDetector {
  public:
   // Returns the error message, or nothing if `step` succeeded.

@@ -131,6 +131,7 @@ class LocalGitStorage final : public GitStorage {
     }
     // An flock on the directory serializes the updates. The kernel releases it if the process dies.
     ForkGuard lock_guard;  // outlives `lock`, because a child of fork() that inherited the lock would never release it
+    // fork() is deferred until close_on_fork() has registered the descriptor.
     std::optional<DeferFork> defer_fork(std::in_place);
     const OwnedFd lock(files_, files_.openat(AT_FDCWD, directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
     lock_guard = close_on_fork(lock.get());

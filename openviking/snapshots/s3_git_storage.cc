@@ -90,6 +90,7 @@ class S3GitStorage final : public GitStorage {
                                          applied.error().message));
     }
     if (*applied) return {};
+    // A failed precondition or a changed ref means that another writer moved it. Otherwise the PUT itself failed.
     if (put || *actual != before) return ref_moved(ref, before, *actual);
     return ref_store_error(put.error().text());
   }
@@ -111,6 +112,7 @@ class S3GitStorage final : public GitStorage {
     return false;
   }
 
+  // Returns a GET of the whole object.
   s3::S3Request get_request(const std::string& name) const { return s3::Bucket::get_request(key_prefix_ + name, 0, 0); }
 
   ClientResult<std::optional<Oid>> read_ref(const std::string& ref, s3::ObjectMeta& meta) const {

@@ -18,7 +18,7 @@ namespace ragfs::openviking {
 namespace {
 
 constexpr size_t kContextLines = 3;
-constexpr size_t kMaxLinesPerComparison = 4'096;  // of both texts together; about 20 ms in the worst case
+constexpr size_t kMaxLinesPerComparison = 4'096;       // of both texts together; about 20 ms in the worst case
 constexpr uint64_t kMaxDiffTimeoutMs = 1'000'000'000;  // keeps the deadline in nanoseconds from overflowing
 
 using Lines = std::vector<std::string_view>;  // each with its terminator

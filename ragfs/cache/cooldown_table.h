@@ -20,7 +20,7 @@ class CooldownTable {
   bool try_admit(uint64_t key, int64_t now_ms) noexcept {
     std::atomic<uint64_t>& slot = slots_[key % kSlots];
     const auto tag = static_cast<uint32_t>(key >> 32) | 1;  // 0 means an empty slot
-    const auto now = static_cast<uint32_t>(now_ms);  // wraps after 49 days; the subtraction below is modular
+    const auto now = static_cast<uint32_t>(now_ms);         // wraps after 49 days; the subtraction below is modular
     uint64_t current = slot.load(std::memory_order_relaxed);
     const bool same_key = static_cast<uint32_t>(current >> 32) == tag;
     if (same_key && now - static_cast<uint32_t>(current) < cooldown_ms_) return false;

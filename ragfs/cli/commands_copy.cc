@@ -78,6 +78,7 @@ class TreeCopy {
     Progress progress(session_.console(), "copying", entries->size());
     for (size_t i = 0; i < entries->size(); ++i) {
       const TreeEntry& entry = (*entries)[i];
+      // tree() is depth first, so the first child of a directory directly follows it.
       // An unreadable child is not copied, so it would not create its parent.
       const bool has_children = i + 1 < entries->size() &&
                                 (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/") &&

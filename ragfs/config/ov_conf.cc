@@ -142,6 +142,7 @@ class Translator {
     return value.value_or(false);
   }
 
+  // Builds OpenViking's storage mount, "/local". With the local backend, its files are in `<workspace>/viking`.
   Node translate_mount(const Node* storage) {
     Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
     put(out, "path", scalar("/local", out.line, ""));
@@ -225,6 +226,7 @@ class Translator {
     if (workers != nullptr && has_several_workers(workers->text)) {
       put(out, "shared", scalar("true", workers->line, "server.workers"));
     }
+    // Warn about a `cache` section that neither files, queues nor locks use.
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
       if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
           !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {

@@ -110,7 +110,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 
 // Returns the file system to mount at `path`: `storage` wrapped in encryption with OpenViking's KeyRule for that path,
 // or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache, and must live
-// as long. If `keys` is nullptr and the backend fails, the result checks for encryption before it first uses a file.
+// as long. Without keys, the guard file is read from `backend` to detect encrypted storage. If the backend fails, the
+// result is a wrapper that repeats this check before it first uses a file.
 // Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path);

@@ -51,8 +51,8 @@ struct WalkRules {
 // Returns false to end the walk successfully. An error ends the walk with that error.
 using WalkVisitor = std::function<Result<bool>(const WalkItem&)>;
 
-// Returns true if a walk continues after `error` at `path`, which requires that the error is permission_denied and that
-// `sink` is set. In that case, passes `path` to `sink`.
+// Returns true if a walk continues after `error` at `path`, which requires that `sink` is set and that the error is
+// permission_denied with an errno. In that case, passes `path` to `sink`. A denial without an errno concerns all files.
 bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error);
 
 // Visits all descendants of `root` in pre-order, except internal files such as lock files (is_internal_name()). A

@@ -20,7 +20,7 @@ struct Admission {
   std::optional<HttpResponse> rejection;  // if set, send this response and do not run the handler
   const Route* route = nullptr;
   std::vector<std::string> captures;  // values of the {...} placeholders in the route's path
-  Target target;  // the path and the query parameters of the request's URL
+  Target target;                      // the path and the query parameters of the request's URL
   Caller caller;
   const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected
   // Set by the connection when the request is queued for a worker.

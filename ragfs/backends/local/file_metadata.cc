@@ -90,7 +90,7 @@ mode_t mode_after_write(mode_t mode) {
 
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
   const OwnedFd old = open_entry(files, target.entry, O_RDONLY);  // on failure, get() is a negated errno
-  if (!old && old.get() != -ENOENT) return old.get();  // a concurrent removal does not fail the write
+  if (!old && old.get() != -ENOENT) return old.get();             // a concurrent removal does not fail the write
   if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
   struct stat temp = {};
   int result = stat_fd(files, temp_fd, temp);

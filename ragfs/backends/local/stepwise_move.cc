@@ -116,7 +116,8 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (result == -ENOENT || (result == 0 && S_ISLNK(status.st_mode))) return {};
   if (result < 0) return fail_errno(result, path);
   if (!S_ISDIR(status.st_mode)) {
-    if (!crosses_mounts_) return {};  // it will be renamed
+    // Within one mount, as with overlayfs, files can be renamed, so their type and read permission do not matter.
+    if (!crosses_mounts_) return {};
     if (!S_ISREG(status.st_mode)) return reject("is not a regular file");
     result = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
     return result < 0 ? fail_errno(result, path) : Result<void>();
@@ -253,6 +254,8 @@ int StepwiseMove::copy_attributes(const NamedEntry& source, const struct stat& s
   // A copied file loses set-user-ID and set-group-ID, as it would after a write (file_metadata.h).
   mode_t mode = S_ISDIR(status.st_mode) ? status.st_mode & kPermissionBits : mode_after_write(status.st_mode);
   const Target original{.entry = entry_in(source.dir_fd, source.name), .exists = true, .status = status};
+  // Try in turn to copy all metadata, only the owner and group, and only the group. If all three fail, the copy belongs
+  // to another group, which must not inherit the permissions of the source's group.
   if (copy_metadata(files_, original, fd) < 0) {
     const bool same_group = files_.fchown(fd, status.st_uid, status.st_gid) == 0 ||
                             files_.fchown(fd, static_cast<uid_t>(-1), status.st_gid) == 0;

@@ -12,8 +12,8 @@
 namespace ragfs::s3 {
 namespace {
 
-// The contents of move markers. They are not empty, because some stores drop empty objects. Their sizes differ, so a
-// HEAD tells them apart.
+// The contents of move markers. They are not empty, because some stores drop empty objects. Their sizes must differ,
+// because the markers are distinguished by the size in a HEAD response.
 constexpr std::string_view kStartedMarker = "started\n";
 constexpr std::string_view kResumedMarker = "started, resumed\n";
 constexpr std::string_view kCopiedMarker = "copied\n";

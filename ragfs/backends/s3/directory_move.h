@@ -4,6 +4,14 @@
 // target's marker; delete the source; delete the markers. A move marker is a hidden object whose name is a hash of both
 // prefixes. It tells an interrupted move from an unrelated target, even after a crash. Removing either directory
 // removes its marker, and so cancels the move. A repeated move never overwrites an object in the target.
+// A directory marker is unrelated: it is the object "dir/" that makes an empty directory exist.
+//
+// Another process cannot tell a running move from an interrupted one, so it may resume a move that still runs. It first
+// changes the content of the target's marker from "started" to "started, resumed". If the first move then fails, it
+// sees that change and does not remove the copies, which the other process now relies on. The content becomes "copied"
+// before the source is deleted. Only with that content can a move be resumed after the source's marker is gone.
+//
+// Call copy(), or copy_remaining() if is_unfinished(), and then remove_source().
 // Thread-safety: used by one thread, which holds the locks of both paths.
 #pragma once
 
@@ -43,9 +51,11 @@ class DirectoryMove {
   Result<void> create_targets();
   // Checks with a listing that all of created_ exists, and that each copy has the expected size and ETag.
   Result<void> verify_targets() const;
-  // Removes the copies. If that fails, the move stays unfinished.
+  // Undoes a failed copy(): removes the copies and both move markers. With `target_exists`, keeps the target's
+  // directory marker. The move stays unfinished if a removal fails or another process has resumed the move.
   void roll_back(bool target_exists);
-  // `content` is kStartedMarker, or kResumedMarker to keep a concurrent roll_back() from removing the copies.
+  // `content` is kStartedMarker, kResumedMarker or, once the target is complete, kCopiedMarker. The last two keep a
+  // concurrent roll_back() from removing the copies.
   Result<void> put_move_marker(const std::string& directory, std::string_view content) const;
   Result<void> remove_move_marker(const std::string& directory) const;
   Result<bool> has_same_content(const Bucket::Copy& copy, const ListedObject& target) const;

@@ -59,7 +59,8 @@ bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string
   // A denied GET proves nothing, even if a listing has turned its status into 404.
   if (response->status != response->http.status) return false;
   if (!response->ok() && error_of(*response, "GET", bucket.config()).code == ErrorCode::permission_denied) return false;
-  // A flat store has no object for a directory. SeaweedFS has one without an ETag, or a marker with this type.
+  // A flat store has no object under a directory's name. SeaweedFS returns an empty object without an ETag or, if the
+  // directory has a marker, an object with this content type.
   const bool is_stored = response->is_stored_directory() ||
                          (response->ok() && response->http.header("content-type") == "httpd/unix-directory");
   // After an empty page, the directory may not exist at all, so a missing object does not prove that the store is flat.

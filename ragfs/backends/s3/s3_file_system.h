@@ -92,8 +92,9 @@ class S3FileSystem final : public FileSystem {
     std::optional<ObjectMeta> object;
     bool marker = false;        // the object "path/" exists
     bool has_children = false;  // other keys start with "path/"
-    bool has_reserved = false;  // one of those is an object of s3fs itself
+    bool has_reserved = false;  // one of those is an internal object of s3fs (kReservedPrefix)
     bool is_unlisted = false;   // the object exists, but "path/" may not be listed
+    // Sets `marker`, `has_children` and `has_reserved` from the first objects of a listing of `directory_key`.
     void add(const std::string& directory_key, const std::vector<ListedObject>& first_objects);
     // Some programs mark a directory with an empty object of the same name.
     bool is_dir() const { return (marker || has_children) && (!object || object->size == 0); }
@@ -106,7 +107,8 @@ class S3FileSystem final : public FileSystem {
   // Fails if any path is the root or has no valid key.
   Result<std::vector<std::string>> file_keys(std::span<const PathView> paths) const;
   Result<PathState> probe(const Context& ctx, PathView path) const;
-  // Like probe(), for the target of a copy. As a write, that needs no permission to read or list it.
+  // Like probe(), for the target of a copy. A write needs no permission to read or list, so the path counts as absent
+  // if the probe is denied.
   Result<PathState> probe_target(const Context& ctx, PathView path) const;
   // Like probe(), for the target of a move of the file `source`. A target that may not be read is an error.
   Result<PathState> probe_move_target(const Context& ctx, PathView path, const PathState& source) const;

@@ -316,7 +316,7 @@ bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath&
     return false;
   }
   if (!loaded->filled) return true;  // another caller is reading it
-  executor_.spend(loaded->bytes);  // charges the byte budget that may_continue() checks
+  executor_.spend(loaded->bytes);    // charges the byte budget that may_continue() checks
   count_fill(item, loaded->bytes);
   return true;
 }

@@ -34,7 +34,7 @@ std::optional<ClaimedEpoch> EpochMonitor::claim_at_start() {
       if (!read) continue;
       const std::optional<EpochPointer>& pointer = *read;
       claims_.set_predecessor(pointer ? pointer->run_id : 0);  // that run does not count as a second writer
-      incarnation_at_read = claims_.provider_incarnation();  // before the read there may have been no connection
+      incarnation_at_read = claims_.provider_incarnation();    // before the read there may have been no connection
       if (pointer) marker = claims_.find_marker(*pointer, *incarnation_at_read);
       RAGFS_PAUSE_POINT("recovery.marker_read");
     }

@@ -14,11 +14,11 @@
 namespace ragfs::redis {
 
 enum class ReplyError : uint8_t {
-  moved,         // another node owns the slot
-  ask,           // the key has already migrated to another node
-  try_again,     // the command's keys are split by a running slot migration
-  cluster_down,  // no node owns the slot
-  cross_slot,    // the command's keys are in different slots
+  moved,          // another node owns the slot
+  ask,            // the key has already migrated to another node
+  try_again,      // the command's keys are split by a running slot migration
+  cluster_down,   // no node owns the slot
+  cross_slot,     // the command's keys are in different slots
   loading,        // the server is loading its data from disk
   master_down,    // the replica is disconnected from its primary
   read_only,      // the server has become a replica

@@ -465,7 +465,7 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
 // - No lease of this process matches: adopt_remote() takes over the tokens of another process.
 // - A parked lease matches: adopt_local() replaces it with a new lease.
 // - A lease that is still held matches: a second lease joins its owner. Old OpenViking versions adopt without calling
-//   hand_off(), and later release both the original and the adopted lease.
+//   hand_off(), and later release both the first and the second lease.
 Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
   if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
   std::string lease_ref;

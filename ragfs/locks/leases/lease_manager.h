@@ -154,7 +154,7 @@ class LeaseManager {
     std::vector<LockRequest> requests;
     bool parked = false;  // handed off and not yet adopted
     // Prevents a second adoption of one handoff. `parked` alone cannot, because a handoff without a lease_ref may adopt
-    // a lease that is not parked. It is matched by owner and lock paths, which the original and the new lease share, so
+    // a lease that is not parked. It is matched by owner and lock paths, which the old and the new lease share, so
     // adopt() sets this flag on both. A lease with the flag can be adopted again only after hand_off() has parked it.
     bool adopted = false;
     // Whether its locks are in held_. False while the lease is parked and its tokens alone exclude other owners.

@@ -25,7 +25,7 @@ void EngineIncarnation::host_exited() {
   {
     const MutexLock lock(mutex_);
     salt_ = random_u64() | 1;  // never 0, which means that no host has exited
-    seen_.clear();  // the next host may report the same hash
+    seen_.clear();             // the next host may report the same hash
     current_.store(0, std::memory_order_release);
     ++changes_;
   }

@@ -41,7 +41,7 @@ class DiskMonitor::Directory {
     if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
     // An attach must not skip the probe: the lock's holder may be an earlier monitor whose probe hangs.
     if (result == 0) result = probe(/*wait_for_lock=*/attach);
-    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the engine evicts
+    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // a full disk has not failed; the engine evicts objects
     if (result == 0 && attach) result = delete_old_files();
     if (result == 0) return {};
     if (result == -ENOENT || result == -ENOTDIR) {
@@ -64,7 +64,10 @@ class DiskMonitor::Directory {
     if (replaced || error == ENOENT) fence_.fence("the directory was removed or unmounted", DiskOp::stat, ENOENT);
     if (error != 0) fence_.report(DiskOp::stat, error, path_);
     if (fence_.fenced() || !(requested ? next_early_probe_ : next_probe_).expired()) return;
-    // DiskIo reports each error to the fence. These two cases are the ones that its fstat() may not show.
+    // DiskIo reports every failed system call to DiskFence. For an errno that only suggests a disk failure, such as EIO
+    // (ErrnoClass::check), DiskFence fences only if an fstat() of the directory fails too. That fstat() can succeed on
+    // a disk that loses writes or fails all file I/O (disk_prober.h). So fence here if the probe read back other data
+    // (EBADMSG), or if all its attempts failed with such an errno. DiskFence ignores or fences on any other errno.
     const int result = probe(/*wait_for_lock=*/false);
     if (result == -EBADMSG) {
       fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);

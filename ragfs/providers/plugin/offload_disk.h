@@ -105,8 +105,9 @@ class OffloadDisk {
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   // Monitors that failed to open. One that has timed out keeps its descriptors until the disk responds.
   std::vector<std::shared_ptr<DiskMonitor>> failed_monitors_ RAGFS_GUARDED_BY(mutex_);
-  Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // never while serving
-  Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // never until an unmount has failed
+  Deadline unmount_at_ RAGFS_GUARDED_BY(mutex_);  // when to unmount the disk; never while serving
+  Deadline restart_at_ RAGFS_GUARDED_BY(mutex_);  // when to restart the host; never until an unmount has failed
+  // The earliest time of the thread's next call to the host; limits the rate of retries and space probes.
   Deadline next_call_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
   // After an unmount, the master may hold objects queued for the disk until then. The thread probes for free space
   // during that time.

@@ -33,7 +33,7 @@ struct Bucket {
   uint64_t data_bytes = 0;
   uint64_t meta_bytes = 0;
   uint64_t oldest_generation = 0;  // the lowest generation of its records
-  std::atomic<bool> gone{false};  // a read got ENOENT, or the bucket was evicted; reads miss without a system call
+  std::atomic<bool> gone{false};   // a read got ENOENT, or the bucket was evicted; reads miss without a system call
 };
 
 class BucketSet {

@@ -15,7 +15,7 @@ namespace {
 constexpr uint64_t kMaxExpiryMs = (uint64_t{1} << 40) - 1;
 constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // in smaller shards, eviction would be nearly random
 constexpr uint64_t kMinShardObjects = 64;
-constexpr uint64_t kMinEntryBytes = 96;  // assumed entry size, to estimate the maximum size of a hash table
+constexpr uint64_t kMinEntryBytes = 96;    // assumed entry size, to estimate the maximum size of a hash table
 constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
 constexpr size_t kMaxVictims = 8;          // per acquisition of a shard's lock
 constexpr size_t kScansPerShard = 64;      // for an eviction restricted to one owner

@@ -76,6 +76,8 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
 }
 
 // The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive while it uses it.
+// If the caller has timed out, the thread closes the disk as soon as it has been opened. For an attach, it first
+// creates the DRAIN file.
 Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                                  Deadline deadline) {
   const auto state = std::make_shared<OpenState>();
