@@ -5,6 +5,7 @@
 // worker is suspended, so replaced clients are destroyed on detached threads. Clients of failed failover attempts are
 // destroyed on the failover thread instead, which bounds the number of threads.
 //
+// The object must be owned by a std::shared_ptr, because the failover thread keeps a reference to it.
 // probe(), incarnation() and shut_down() require that connect() has succeeded and shut_down() has not been called.
 // Thread safety: all methods may be called from any thread.
 #pragma once

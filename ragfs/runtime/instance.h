@@ -81,17 +81,18 @@ class Instance {
 
   // --- The cache. Unless it is configured, methods that return a Result fail with not_supported. ---
 
-  // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because it reports
-  // mutations to other instances and processes.
+  // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because others may cache
+  // the same backend: mutations must still leave records, take the writer lock and update the last-writer record.
   CacheLayer* cache() const { return cache_.load(); }
   // False if the cache is disabled, not yet opened, or closed.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
   // While the cache is off, reads go to the backends. Mutations still invalidate, so it is safe to turn it on again.
   Result<void> set_cache_on(bool on);
-  // Invalidates every cached object.
+  // Invalidates every cached object by ending the epoch. Does not wait for the next epoch to be claimed.
   Result<void> flush_cache();
-  // Like flush_cache(), but also for later runs; needed after restoring a backup.
+  // Like flush_cache(), but waits until the next epoch is claimed, so that no later run can resume the old one.
+  // Needed after restoring a backup.
   // Errors: unavailable (another process writes, or the cache is off); timeout.
   Result<void> new_epoch(Deadline deadline);
   // Resumes caching after another writer was detected. Errors: as new_epoch().

@@ -45,8 +45,11 @@ class ConnectionTable {
   void remove(const EntryPtr& entry);
 
   // Records that the connection holds `bytes` of a body that will have at least `expected_bytes`. If memory is short,
-  // evicts other transfers: slow ones, those of an owner that holds more bytes, and the same owner's that are more than
-  // twice the size of this body. Returns false if the connection must discard its body.
+  // evicts other connections that are transferring a body. A connection is a candidate if any of these is true:
+  // - Its transfer is slow (slow_after_ns_).
+  // - Its owner holds more bytes than the owner of `entry`.
+  // - It has the same owner and holds more than twice `expected_bytes`, so that large bodies cannot block small ones.
+  // Returns false if the connection must discard its body.
   bool set_body_bytes(Entry& entry, uint64_t bytes, uint64_t expected_bytes = 0);
 
   size_t count() const;

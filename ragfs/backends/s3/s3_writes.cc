@@ -82,7 +82,9 @@ Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView pat
                                                  const ObjectMeta& old) const {
   PutOptions options = put_options(path);
   options.only_if_etag = old.etag;
-  options.write_ids = old.write_ids;  // lets earlier writers recognize their own writes; see kWriteIdHeader
+  // Keep the IDs of earlier writes (kWriteIdHeader). A writer whose response was lost searches them for its own ID, to
+  // learn whether its write took effect before this one.
+  options.write_ids = old.write_ids;
   return bucket_.put(call, *codec_.file_key(path), data, std::move(options));
 }
 
@@ -132,6 +134,7 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
     }
     const Bucket::PutResult written = bucket_.put(call, *key, data, std::move(options));
     if (!written) {
+      // A store that is backed by a file system rejects a PUT to the name of a directory.
       const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
       return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
     }

@@ -77,6 +77,7 @@ Result<void> EpochClaims::claim(uint64_t epoch, const std::string& incarnation) 
   }
   RAGFS_PAUSE_POINT("recovery.before_pointer");
   const std::string text = encode_epoch_pointer({run_id, epoch, clock_.wall_ns(), writer_});
+  // `preferred` asks the provider to evict the key last. A warm start needs both the pointer and the clean marker.
   Result<void> put = provider_.put(pointer_key_, {text, {}}, {.preferred = true}, call_deadline());
   RAGFS_PAUSE_POINT("recovery.after_pointer");
   if (!put) return put;

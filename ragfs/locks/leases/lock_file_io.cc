@@ -25,7 +25,7 @@ constexpr size_t kMaxListingPages = 1'000;
 constexpr size_t kMaxAbandonedTokens = 4'096;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
-  // The caller can act on these, so they keep their kind.
+  // The caller can correct missing permissions or a read-only file system, so these errors keep their code.
   if (error.code == ErrorCode::permission_denied || error.sys_errno == EROFS) {
     return fail(error.code, "cannot access the files of a path lock: " + error.message, error.sys_errno);
   }

@@ -4,6 +4,7 @@
 // backend with implicit directories (S3), creating or removing a lock file can make its parent directories appear or
 // disappear. These two operations then pass through the mount's cache, which invalidates the affected listings.
 // All paths are absolute paths of the mount table. FileLeaseStore, not this class, remembers which locks are held.
+// A tree lock covers a path and everything below it. An exact lock covers the path alone.
 //
 // A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
 // object has abandoned it. A token is abandoned when remove() fails, or when create() has an unknown outcome. Its file
@@ -33,7 +34,7 @@ class LockFileIo {
  public:
   // How a search treats a stale token: delete it, skip it, or report it as a conflict.
   enum class StaleTokens : uint8_t { remove, ignore, count };
-  // Result of replace() and remove(). `foreign`: the file holds another owner's token, or one that `exact` rejects.
+  // Result of replace() and remove(). `foreign`: the file holds another owner's token, or replace() rejects it.
   enum class Update : uint8_t { done, missing, foreign };
 
   // `table` is the instance's mount table, used for the changes that the cache must see. Each of its mounts must be a
@@ -51,7 +52,8 @@ class LockFileIo {
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
 
-  // Returns a token of another owner that conflicts with a lock of `path`. Does not descend into other mounts.
+  // Returns another owner's lock that conflicts with locking `path`: any lock of `path` itself, or a tree lock of an
+  // ancestor. If `tree` requests a tree lock, any lock below `path` conflicts too. Does not descend into other mounts.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   Result<std::optional<LockConflict>> find_conflict(const std::string& path, bool tree, std::string_view owner,
                                                     StaleTokens stale);
@@ -66,8 +68,10 @@ class LockFileIo {
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
   // The file may hold a different token of the same owner, because an earlier call took effect but reported an error.
-  // That token is replaced too, unless `exact` is set; the result is then `foreign`. Set `exact` for a handed-off
-  // lease, because upstream adopts a token without changing its owner.
+  // That token is replaced too, unless `exact` requires the file to equal `stored`; the result is then `foreign`.
+  // `exact` is unrelated to exact locks. Set it while the lease is offered to other processes (a handoff; see
+  // file_lease_store.h). Upstream takes over such a lease without changing the token's owner, so a changed token may
+  // belong to the new holder. Replacing it would let both processes consider the lock theirs.
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const std::atomic<bool>* stop) const;
@@ -87,17 +91,20 @@ class LockFileIo {
   };
   struct Candidate {
     std::string file;
-    bool trees_only = false;  // an ancestor's exact lock does not conflict
+    bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
   };
 
   // Returns nullopt if `path` is invalid or not in a shared mount.
   std::optional<Location> locate(std::string_view path) const;
+  // Reads the candidates in order and returns the first conflict.
   Result<std::optional<LockConflict>> check_all(const std::vector<Candidate>& candidates, std::string_view owner,
                                                 StaleTokens stale);
+  // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
   Result<std::optional<LockConflict>> check(const Location& file, const Result<Bytes>& content, bool trees_only,
                                             std::string_view owner, StaleTokens stale);
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
+  // First replaces `text` with a temporary token, so that only one process deletes. `tree` is the kind of that token.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
