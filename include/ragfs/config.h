@@ -76,7 +76,7 @@ struct SqlSection {
 struct QueueSection {
   bool in_redis = false;  // use the server CacheConfig::redis and the namespace CacheConfig::name_space
   std::string db_path;    // "" = in memory
-  // Both redeliver a message that was dequeued this long ago and not acknowledged.
+  // The next two fields set the time after which a dequeued but unacknowledged message is delivered again.
   int64_t recover_stale_sec = 0;       // at startup; 0 = all unacknowledged messages
   int64_t visibility_timeout_sec = 0;  // while running; 0 = off
   int64_t busy_timeout_ms = 5'000;

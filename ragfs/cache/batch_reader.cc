@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the cache or was served from memory
 
 // Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
-// without being tried. Otherwise a silent server would cost one timeout per item.
+// without being tried. Otherwise an unresponsive backend would cost one timeout per item.
 template <typename T, typename Load>
 void load_all(ReadExecutor& executor, const std::vector<size_t>& indices, std::vector<Result<T>>& results,
               const Load& load) {
@@ -88,7 +88,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   for (size_t i = 0; i < paths.size(); ++i) {
     if (slots[i] == kNoSlot) continue;
     if (const CacheHit* const hit = lookups.hit(slots[i])) {
-      serve(i, CacheHit(*hit).payload());
+      serve(i, CacheHit(*hit).payload());  // payload() consumes the hit; the copy shares the buffer
     } else if (reads_.is_known_absent(lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {

@@ -67,6 +67,10 @@ std::string subcommands_of(const CompletionWords& words, const std::string& firs
   return fmt::format("{}", fmt::join(subcommands, " "));
 }
 
+// The generated function first scans the words before the cursor. It sets `command` and `sub` to the first two words
+// that are not options, and collects --root and --config in `where`. It then completes the first case that applies: the
+// value of a file option, a command, a subcommand, a flag, the local file of `config check`, or a path in RAGFS.
+// Flags are looked up by the last word of a command's name, so `command` is replaced by `sub` in a group.
 std::string bash_script() {
   const CompletionWords words = collect_words();
   std::string subcommands;

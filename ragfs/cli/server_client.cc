@@ -36,7 +36,8 @@ size_t append_response(char* data, size_t size, size_t count, void* response) {
   return size * count;
 }
 
-// Reverses the server's error_reply().
+// Rebuilds the Error that the server passed to error_reply() (server/reply.cc). `kind` names the error code. `text`
+// starts with the code's label, which is removed here because Error::text() adds it again.
 Error error_from_reply(const std::string& kind, std::string_view text) {
   for (size_t i = 0; i < kErrorCodeCount; ++i) {
     const auto code = static_cast<ErrorCode>(i);

@@ -74,7 +74,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
-  // Not forwarded: the inner results would describe the ciphertext and include the storage guard file.
+  // Not forwarded: the inner results would describe the ciphertext and include the storage guard file. These methods
+  // are optional optimizations, and the defaults of FileSystem return no listings or false.
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                size_t max_requests) override {
     return FileSystem::read_dirs_below(ctx, path, max_requests);

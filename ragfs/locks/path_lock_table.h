@@ -7,7 +7,8 @@
 // - subtree(p) conflicts with every lock at or below p, and subtree locks above p.
 //
 // Conflicting requests are granted in arrival order, so no request starves. Other requests never wait for each other. A
-// batch is granted atomically, so acquire() cannot deadlock.
+// batch (the requests of one acquire()) is granted atomically, so callers that hold one batch at a time cannot
+// deadlock. Locks are not reentrant, and deadlocks are not detected.
 //
 // Thread-safety: all methods may be called from any thread. The table's mutex is not held while the caller runs.
 #pragma once

@@ -45,6 +45,13 @@ struct CacheLatency {
   LatencySnapshot histogram;
 };
 
+// Three fields show whether the cache is in use:
+// - `on` is the operator's switch (set_on()).
+// - `state` is the state of the provider's circuit breaker (guarded_provider.h). "detached" means that the provider is
+//   not called or probed, because there is no valid epoch or this process is a child of fork().
+// - `availability` is the RecoveryStage (epoch_monitor.h): "active" with a valid epoch, "bypassed" without one,
+//   "superseded" from the detection of another writer until rejoin(), and "closed" after shutdown. It is "off" if the
+//   cache could not start or this process is a child of fork(). set_on() does not change it.
 struct CacheReport {
   bool configured = false;  // if false, the other fields are not set
   bool on = false;          // false while the cache is turned off, and in a child of fork()
@@ -68,9 +75,9 @@ struct CacheReport {
 // Cache keys consist of a backend identity and a path. A mount that lies inside the storage of another mount uses the
 // identity of the outer one, so that both have the same key for a file.
 struct IdentityLocation {
-  std::string identity;      // empty = the backend's own identity
-  std::string prefix = "/";  // the backend's root, relative to that identity
-  std::string local_dir;     // the directory of that identity
+  std::string identity;      // of the outermost enclosing mount; empty = none, so the backend's own identity is used
+  std::string prefix = "/";  // the backend's root, relative to the root of that mount
+  std::string local_dir;     // localfs: the directory of that mount, on which the writer lock is taken
 };
 
 // A backend that is open but not yet mounted.
@@ -83,7 +90,9 @@ struct OpenedMount {
 class CacheLayer {
  public:
   // The layer is needed even if `config` disables the cache, because mutations must be visible to the caches of other
-  // instances and processes. `mounts` are the mounts at start-up. `log`, if given, replaces the configured log.
+  // instances and processes. `log`, if given, replaces the configured log.
+  // `mounts` are the mounts at start-up; the caller must still wrap() each one. A new ProcessCache needs them first,
+  // because it may claim the epoch only after it has taken the writer locks of the cached backends.
   // Errors: config, for a provider that is unknown or not in this build; in strict mode, those of the provider. In
   // bypass mode, a provider that fails to start only adds to `warnings`.
   static Result<std::unique_ptr<CacheLayer>> open(const Config& config, const std::vector<OpenedMount>& mounts,
@@ -93,7 +102,8 @@ class CacheLayer {
   CacheLayer(const CacheLayer&) = delete;
   CacheLayer& operator=(const CacheLayer&) = delete;
 
-  // True if mounts can be cached.
+  // True if the cache is enabled both in this instance's configuration and in the one that opened the ProcessCache.
+  // Otherwise no mount is cached.
   bool configured() const { return configured_; }
   // Returns the backend wrapped in a CachedFileSystem. An uncached mount is wrapped too, because its mutations must
   // invalidate other mounts of the same data. Sets `cached` if the mount uses the cache. If the cache was requested but
@@ -118,8 +128,8 @@ class CacheLayer {
   Result<std::vector<ProviderDisk>> disks() const;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);
   Result<void> attach_disk(std::string_view directory, Deadline deadline);
-  Result<void> check(Deadline deadline);
-  Result<std::string> try_provider(Deadline deadline);
+  Result<void> check(Deadline deadline);                // runs the provider's health check
+  Result<std::string> try_provider(Deadline deadline);  // stores, reads and erases a test value
   std::vector<std::string> provider_warnings(Deadline deadline);
   Result<void> close(Deadline deadline);
 

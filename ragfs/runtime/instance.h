@@ -84,7 +84,7 @@ class Instance {
   // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because others may cache
   // the same backend: mutations must still leave records, take the writer lock and update the last-writer record.
   CacheLayer* cache() const { return cache_.load(); }
-  // False if the cache is disabled, not yet opened, or closed.
+  // False if the cache is disabled, not yet opened, or closed. set_cache_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
   // While the cache is off, reads go to the backends. Mutations still invalidate, so it is safe to turn it on again.

@@ -104,7 +104,8 @@ Result<ListingPage> parse_listing(std::string_view body) {
   if (text(root, "IsTruncated") != "true") return page;
   page.next = text(root, "NextContinuationToken");
   if (!page.next.empty()) return page;
-  // Version 1 continues after NextMarker, or else after the last entry.
+  // Without a token, this is a response of ListObjects (version 1 of the API). The next page starts after NextMarker,
+  // or else after the last entry.
   page.next_is_marker = true;
   page.next = name(root, "NextMarker");
   if (page.next.empty()) {

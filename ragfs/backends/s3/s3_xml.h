@@ -35,7 +35,7 @@ struct ListingPage {
   std::vector<ListedObject> objects;
   std::vector<std::string> prefixes;  // CommonPrefixes; each ends with the delimiter
   std::string next;                   // continuation token; empty on the last page
-  bool next_is_marker = false;        // the store responded in version 1, so `next` is a key
+  bool next_is_marker = false;        // the response is of ListObjects (version 1), so `next` is a key
   bool by_directory = false;          // the response has a delimiter, so subdirectories are in `prefixes`
 };
 // Errors: invalid_data.
@@ -64,6 +64,7 @@ Result<StoredObject> parse_stored(std::string_view body);
 
 // Parses "Fri, 24 May 2013 00:00:00 GMT". Returns nanoseconds since the epoch, or 0 for invalid input.
 int64_t parse_http_time(std::string_view text);
+// Removes the quotes of an ETag, and the prefix "W/" that marks a weak ETag in HTTP.
 std::string_view without_quotes(std::string_view etag);
 
 }  // namespace ragfs::s3

@@ -71,7 +71,7 @@ Result<bool> EpochClaims::write_marker(DomainState state, Deadline deadline) con
 Result<void> EpochClaims::claim(uint64_t epoch, const std::string& incarnation) {
   const uint64_t run_id = random_run_id();
   remember_run_id(attempted_, run_id);
-  run_id_ = 0;
+  run_id_ = 0;  // even a failed attempt may overwrite the previous claim
   if (last_writer_.configured()) {
     if (auto written = last_writer_.write(run_id, writer_); !written) return written;
   }
@@ -81,6 +81,7 @@ Result<void> EpochClaims::claim(uint64_t epoch, const std::string& incarnation) 
   Result<void> put = provider_.put(pointer_key_, {text, {}}, {.preferred = true}, call_deadline());
   RAGFS_PAUSE_POINT("recovery.after_pointer");
   if (!put) return put;
+  // After a restart or failover, the provider may have lost the pointer although it acknowledged the put.
   if (provider_incarnation() != incarnation) {
     return fail(ErrorCode::unavailable, "the provider restarted or failed over while the epoch pointer was written");
   }

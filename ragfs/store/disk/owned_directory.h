@@ -36,9 +36,10 @@ class OwnedDirectory {
   const OwnerRecord& owner() const { return owner_; }
   // True if the previous run shut down cleanly.
   bool was_clean() const { return was_clean_; }
-  // Unlocks the directory. In a child of fork(), the parent keeps the lock.
+  // Unlocks the directory and calls close(). A child of fork() skips the unlock, so that the parent keeps the lock.
   void release(DiskIo& io);
   // Closes the lock file without any other system call. Used after a fence, so that the disk can be unmounted.
+  // The lock ends when no process has the descriptor open.
   void close() {
     lock_guard_ = {};
     lock_.close();
@@ -50,7 +51,7 @@ class OwnedDirectory {
   Result<void> write(DiskIo& io);
 
   OwnedFd lock_;
-  ForkGuard lock_guard_;  // a child of fork() loses its copy of lock_
+  ForkGuard lock_guard_;  // in a child of fork(), replaces the inherited copy of lock_ with /dev/null
   pid_t locked_by_ = 0;   // only this process may unlock
   OwnerRecord owner_;
   bool was_clean_ = false;

@@ -22,9 +22,11 @@ struct NamedCount {
   Labels labels;
 };
 
-// Adds the shard's counters to `totals`, which must be empty or the result of earlier calls.
+// Adds the shard's counters to `totals`, which must be empty or the result of earlier calls, because the counters are
+// matched by position.
 void add_shard_counters(const DiskShard& shard, std::vector<NamedCount>& totals);
-// Appends the sizes, summed over all shards, and the state of each shard with a `dir` label.
+// Appends the usage gauges (such as objects, bytes and buckets), summed over all shards, and the state of each shard
+// with a `dir` label.
 void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std::vector<NamedCount>& out);
 
 }  // namespace ragfs
