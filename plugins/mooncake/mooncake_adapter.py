@@ -37,7 +37,7 @@ MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expi
 RETRY_S = 0.02  # time for the store to evict
 BUSY_S = 0.005  # between attempts to erase an object that is BUSY
 INCARNATION_RETRY_S = 1.0  # between attempts to read the incarnation from an unreachable store
-MAX_EXPIRING = 100_000
+MAX_EXPIRING = 100_000  # expiry times that Expiry tracks
 SPACE_PROBE_BYTES = 1 << 20
 
 # Mooncake's error codes. plugins/mooncake/status.h has the same table with the name of each code, and
@@ -121,7 +121,10 @@ def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> s
 
 
 class Expiry:
-    """Erases the expired objects of this process, as Mooncake has no TTL. Those beyond MAX_EXPIRING await eviction."""
+    """Erases the expired objects of this process, because Mooncake has no TTL.
+
+    While the heap holds MAX_EXPIRING times, new objects are not tracked. They stay in the store until it evicts them.
+    """
 
     def __init__(self, remove: Callable[[list[str]], object]):
         self.remove = remove
@@ -144,7 +147,7 @@ class Expiry:
                 heapq.heappush(self.heap, (self.expires[key], key))
 
     def erase_expired(self) -> None:
-        """Only one thread may call this."""
+        """Erases one bounded batch, because puts of its keys wait in cancel(). Only one thread may call this."""
         with self.changed:
             while self.heap and self.heap[0][0] <= time.monotonic() and len(self.erasing) < 512:
                 when, key = heapq.heappop(self.heap)
@@ -177,7 +180,7 @@ class OffloadCandidates:
         self.unmounted = False
 
     def record_put(self, keys: list[str], sizes: Sequence[int]) -> list[str]:
-        """Called before a put. Returns the keys to remove first."""
+        """Called before a put. Returns the keys to remove first. Later puts continue if the batch limit is reached."""
         with self.lock:
             for key, size in zip(keys, sizes):
                 self.bytes += size - self.sizes.pop(key, 0)
@@ -227,7 +230,9 @@ class Store:
             if not Path(self.ssd_dir).is_dir():
                 raise InvalidOptions(f"ssd_dir: {self.ssd_dir} is not a directory")
             self.real_ssd_dir = os.path.realpath(self.ssd_dir)  # resolved now, because a failed disk may hang
-            os.environ["MOONCAKE_OFFLOAD_FILE_STORAGE_PATH"] = self.ssd_dir  # RAGFS monitors this directory only
+            # The client also reads the offload directory from this variable. An inherited value is overwritten,
+            # because RAGFS monitors only `ssd_dir` for disk failures.
+            os.environ["MOONCAKE_OFFLOAD_FILE_STORAGE_PATH"] = self.ssd_dir
         self.store_module = self.load()
         if problem := metadata_problem(metadata, self.store_module.__file__):
             raise InvalidOptions(problem)
@@ -417,7 +422,10 @@ class Store:
                 if not pending or time.monotonic() + RETRY_S > deadline:
                     break
                 time.sleep(RETRY_S)
-                if attempt == 2:  # an object that exists only on an SSD cannot always be replaced
+                # If an object exists only on an SSD, an upsert of the same size can fail with NO_SPACE and leave it
+                # unreadable. A plain retry usually repairs that. The code does not distinguish this case from a full
+                # store, so all keys that have failed twice are removed. The last attempt then creates new objects.
+                if attempt == 2:
                     self.force_remove([items.keys[i] for i in pending])
         for key, ttl_ms, code in zip(items.keys, items.ttls_ms, codes):
             if code == 0 and ttl_ms > 0:
@@ -457,6 +465,7 @@ class Store:
         if not self.candidates:
             return OK, ""
         # After a failed call, the client may mount the disk again. After a successful one, it never does.
+        # The argument is a grace period in seconds, for which the call would wait so that running reads can finish.
         if not self.candidates.unmounted and self.client.unmount_local_disk_segment(0) != 0:
             return UNAVAILABLE, "the master did not confirm the unmount"
         self.candidates.unmounted = True
@@ -483,7 +492,7 @@ class Store:
         code = self.check_connection([self.client.is_exist(self.INCARNATION_KEY)])[0]
         if code < 0:
             return self.put_status(code), f"the master returned error {code}"
-        if code == 0:
+        if code == 0:  # is_exist() returns 0 for a missing key: the store has lost the ID, so read a new one at once
             self.incarnation_stale, self.next_refresh = True, 0.0
         return (OK, "") if self.incarnation() != 0 else (UNAVAILABLE, "the store has no writable segment")
 

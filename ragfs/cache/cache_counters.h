@@ -61,7 +61,7 @@ enum class CacheCounter : uint8_t {
   direct_read_timeout,  // direct reads that timed out because `max_direct_reads` others were running
   // Invalidations that did not fit in the InvalidationWorker's queue. Their records stay in the mutation table.
   retry_queue_overflow,
-  cache_not_updated,  // mutations that returned this error (strict mode)
+  cache_not_updated,  // mutations that changed the backend but returned ErrorCode::cache_not_updated (strict mode)
 };
 inline constexpr size_t kCacheCounterCount = static_cast<size_t>(CacheCounter::cache_not_updated) + 1;
 inline constexpr CacheCounter kLastMountCounter = CacheCounter::bypass;

@@ -36,7 +36,8 @@ class NegativeCache {
 
   NegativeCache(const Clock& clock, size_t max_entries) : clock_(clock), max_entries_(max_entries) {}
 
-  // `id` is the PathTrail ID of the path. Empty if there is no entry or it has expired.
+  // `id` is the hash of the path, with a secret seed per backend identity (coherence/path_trail.h). The path itself is
+  // not stored. Returns nullopt if there is no entry or it has expired.
   std::optional<Absence> find(uint64_t id);
   void insert(uint64_t id, Absence absence, int64_t ttl_ms);
   void erase(uint64_t id);

@@ -1,6 +1,6 @@
 // VerifyReport: the result of comparing the cache with its backends (`ragfs cache verify`).
 //
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>

@@ -45,7 +45,8 @@ class WritePath {
   // False if the items of a batch should be written one by one. That includes the cases that use no per-path plan: a
   // child of fork() takes no locks, and a mount whose root has moved (MountState::root_moved()) locks the whole tree.
   bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved() && !epochs_.in_child(); }
-  // Each runs as one mutation. The paths must be distinct, and the copies independent.
+  // Each runs as one mutation. The paths must be distinct. The copies must be able to run in any order; see
+  // are_independent() in file_system.h.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items);
 

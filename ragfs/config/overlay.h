@@ -6,8 +6,8 @@
 // - `namespace`, `shared` and `max_file_size_bytes` default to OpenViking's values.
 // - `provider` defaults to OpenViking's only if OpenViking caches files. It may use its provider just for locks or
 //   queues.
-// - If the resulting provider is the same as OpenViking's, the timeout, the TTL and the keys under `redis` or `dynamic`
-//   also default to OpenViking's values, whether or not OpenViking caches files.
+// - If the resulting provider is the same as OpenViking's, `operation_timeout_ms`, `default_ttl_seconds` and the keys
+//   under `redis` or `dynamic` also default to OpenViking's values, whether or not OpenViking caches files.
 // Thread safety: may be called from any thread.
 #pragma once
 

@@ -7,7 +7,8 @@
 // - The jobs of one bearer token use at most 3/4 of the threads and 3/4 of the queue limit.
 // - The scans of one bearer token use at most 1/4 of the threads and 1/4 of the queue limit.
 // - All scans together use at most half of the threads.
-// Caller 0 has no token. Only the last limit and the queue limit for scans apply to it.
+// Caller 0 has no token and is exempt from the per-token limits, except that its scans use at most 1/4 of the queue
+// limit.
 // Thread-safety: all methods may be called from any thread, but stop() from only one.
 #pragma once
 
@@ -52,8 +53,8 @@ class WorkerPool {
  private:
   struct QueuedJob {
     Job job;
-    uint64_t sequence = 0;
-    bool limited = false;  // counts against the queue limit
+    uint64_t sequence = 0;  // submission order; decides between queues with equally many running jobs
+    bool limited = false;   // counts against the queue limit
   };
   struct Queue {
     std::deque<QueuedJob> jobs;

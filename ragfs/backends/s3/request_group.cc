@@ -89,7 +89,8 @@ void remove_optional_feature(S3Request& request) {
   }
 }
 
-// A proxy may replace this header. The namespace is then detected as described in hierarchy.h.
+// Infers from the Server response header whether the store has real directories. A proxy may replace that header. The
+// namespace is then detected as described in hierarchy.h.
 Namespace namespace_of_server(std::string_view server) {
   if (server.starts_with("SeaweedFS")) return Namespace::hierarchical;
   return server == "AmazonS3" || server.starts_with("MinIO") ? Namespace::flat : Namespace::unknown;
@@ -324,7 +325,7 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
 bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response) {
   const std::optional<StoreFeature> feature =
       response.is_not_implemented() ? optional_feature_of(pending.request) : std::nullopt;
-  // If the conditions are known to work, the store objects to something else.
+  // If PUT conditions are known to work, another part of the request was rejected. Removing them would not help.
   if (!feature || (pending.request.method == "PUT" && endpoint_->features.put_conditions_verified)) return false;
   endpoint_->features.set_missing(*feature);
   remove_optional_feature(pending.request);
@@ -332,8 +333,11 @@ bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response
   return true;
 }
 
-// AWS denies access to a missing key unless the caller may list the whole bucket. And a HEAD needs the permission to
-// read the content, although a listing has the same attributes.
+// A listing with the key as its prefix resolves two kinds of 403 response:
+// - AWS returns 403 instead of 404 for a missing key, unless the caller may list the whole bucket. If the listing does
+//   not contain the key, the response becomes 404.
+// - A HEAD needs the permission to read the content. If the listing contains the key, the response becomes 200, with
+//   the object's attributes from the listing.
 void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Response& response) {
   if (response.error && response.error->code != "AccessDenied") return;
   const Result<S3Response> listed =

@@ -1,6 +1,6 @@
 // CacheHit: a cache entry together with its decoded envelope.
 //
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <string>

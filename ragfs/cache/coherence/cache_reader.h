@@ -71,7 +71,8 @@ class CacheReader {
   // The same without decoding the envelope. Sets `filled_at_ns` on a hit.
   std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns);
   bool has_memory_tier() const { return tiers_.has_memory_tier(); }
-  // After a non-blocking lookup missed: true if lookup() would certainly miss too.
+  // After a non-blocking lookup missed: true if lookup() would certainly miss too. That requires a provider that can
+  // rule out the key without blocking (CacheProvider::is_absent()). Always false with a near cache.
   bool is_certain_miss(const CachePath& at, ObjectKind kind);
 
   // True if the negative cache has a valid entry for `at`.

@@ -1,6 +1,6 @@
 // CoherenceConfig: the settings that all cached mounts of one namespace share.
 //
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>

@@ -8,7 +8,7 @@
 //
 // text_hash() is not an ID, and its seed is not secret. MutationTable derives KeySpace::key_hash() from it, so that a
 // mutation updates the same summary word that a lookup selects by the hash of its cache key.
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <array>

@@ -2,7 +2,7 @@
 //
 // A trigger is an access that starts a prefetch task, such as a listing; read_ahead.h lists the kinds. The read rate
 // counts the cache hits and misses of all mounts.
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstddef>

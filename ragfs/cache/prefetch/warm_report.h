@@ -1,7 +1,7 @@
 // WarmReport: the result of loading the hot keys into the cache (`ragfs cache warm`).
 // The hot keys are the most frequently read entries (hot_keys.h).
 //
-// Thread-safety: a value.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>
