@@ -208,6 +208,7 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
   const auto result = with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.restore(request); });
   if (!result.failed_writes.empty() || !result.failed_deletes.empty()) throw_partial(result);
   py::dict out;
+  // `created` is the ID of the new commit. It is empty for a dry run, or if nothing had to change.
   if (!result.created.empty()) out = applied_dict(result);
   out["result"] = !result.created.empty() ? "applied" : request.dry_run ? "dry_run" : "noop";
   if (!result.created.empty()) return out;
@@ -249,6 +250,7 @@ py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
   return out;
 }
 
+// Returns a list of (path, change) tuples, where the change is "added", "modified" or "deleted".
 py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
   require_git(self);
   const KeywordArgs args(kwargs, {"account", "head", "base", "paths"});

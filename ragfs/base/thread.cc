@@ -47,6 +47,7 @@ Thread::Thread(std::function<void()> work) {
 
 void Thread::join() {
   if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr && state_ != nullptr) {
+    // The scheduler runs one thread at a time. Blocking in std::thread::join() would never let the other one run.
     while (!DeterministicScheduler::has_exited(state_)) scheduler->wait_for(state_, DeterministicScheduler::kNever);
   }
   thread_.join();

@@ -47,7 +47,8 @@ class ReadPath {
   std::optional<CacheHit> try_find(const MountPath& target, ObjectKind kind);
   // The blocking lookup of a file, after a non-blocking one has missed.
   std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
-  // True for an entry that is older than `revalidate_ms` or belongs to an earlier epoch.
+  // True for an entry that is older than `revalidate_ms` or belongs to an earlier epoch. Such an entry is served only
+  // if the backend still has its version. It is then stored again in the current epoch.
   bool needs_revalidation(const LookupResult& found) const;
   // Returns the entry if it may be served, after revalidating it if necessary.
   std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
@@ -62,7 +63,7 @@ class ReadPath {
   CachedStat stat_from_cache(const Context& ctx, PathView path);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   // Empty if the listing cannot answer: the name is a symlink or special file, or the name is missing and the listing
-  // does not prove its absence.
+  // does not prove its absence. That needs a non-empty listing and FileSystemTraits::listings_prove_absence.
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false

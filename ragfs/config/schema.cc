@@ -15,7 +15,8 @@ void add_range(Json& out, const Field& field) {
   if (field.max < std::numeric_limits<double>::max()) out["maximum"] = json_number(field.max);
 }
 
-// In this file, `owner` points to the configuration struct that contains the field, or the section's fields.
+// In this file, `owner` points to a configuration struct: the one that contains `field`, or the one that `section`
+// describes. The *_schema() functions receive a default-constructed struct and report its values as the defaults.
 Json section_schema(const Section& section, const void* owner);
 
 Json type_schema(const Field& field) {

@@ -98,6 +98,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
       interruptible_ = InterruptibleRegex::compile(regex_->pattern(), !regex_->options().case_sensitive());
     }
     // If InterruptibleRegex does not support the pattern, exhaust the budget, so that the search ends with an error.
+    // spend() then returns false.
     return interruptible_ != nullptr ? interruptible_->matches(line, budget) : budget.spend(UINT64_MAX);
   }
   // The budget grows with the input, so that the total CPU time is linear in it. earn() also checks the deadline.
@@ -181,6 +182,7 @@ bool LineSearch::feed_text(std::string_view text) {
 // One memmem() over the chunk is cheaper than matching each line, and most files contain no match.
 void LineSearch::skip_lines(std::string_view& text) {
   const std::string_view literal = pattern_.literal();
+  // No line may be skipped if it continues a line of the previous chunk, or if it could be needed as context.
   if (literal.empty() || !partial_line_.empty() || !pending_.empty() || options_.before_context > 0) return;
   const void* hit = ::memmem(text.data(), text.size(), literal.data(), literal.size());
   const size_t candidate =

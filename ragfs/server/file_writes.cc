@@ -53,8 +53,9 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
   return {};
 }
 
-// The backend's current state of a path; nothing if it does not exist. With `for_swap`, the content of a large file is
-// included if it is no larger than a request body.
+// Returns the backend's current metadata and ETag of a path, or nothing if it does not exist. The content is included
+// for a file of up to kMaxHashedBytes. A compare-and-swap needs the old content, so `for_swap` raises that limit to the
+// maximum size of a request body.
 Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap) {
   Context uncached = ctx;
   uncached.bypass_cache = true;
@@ -142,7 +143,8 @@ HttpResponse write_file(Services& services, Call& call) {
     return error_reply(unsupported_on_control_file(path).error());
   }
   // The ETag of a partial or large write cannot be computed from the request, so it is read back from the file. That,
-  // like a condition, needs the exclusive lock_trees(). Other writes take the shared lock_file().
+  // like a condition, needs the exclusive lock_trees(). Other writes take the shared lock_file(). lock_trees() takes
+  // two paths, as a rename needs; here they are equal.
   const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
   const Path real = real_path(services, call.context, path);
   const auto lock = reads_back || !request->conditions.empty()

@@ -48,6 +48,7 @@ struct SqlTime {
   int64_t nanos;
 };
 
+// A random non-negative ID, used for SqlEntry::version and SqlEntry::parts.
 int64_t new_version() { return static_cast<int64_t>(random_u64() >> 1); }
 
 // The value of the column `dir` for the children of `dir`: "/d/" for /d. The database generates that column from
@@ -87,6 +88,7 @@ FileInfo SqlEntry::info(std::string_view name) const {
 
 Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::span<const Param> params) {
   RAGFS_PAUSE_POINT("sql.statement");
+  // SQLite notices an interrupt (Ctrl-C) only while it waits for a lock. This check also ends a series of statements.
   if (should_abandon_wait()) return checked(path, fail(ErrorCode::timeout, "interrupted"));
   return checked(path, connection_.run(statement, params, deadline_));
 }
@@ -112,7 +114,7 @@ Result<QueryResult> FileTable::run(PathView path, std::string_view statement, st
 }
 
 Result<std::optional<SqlEntry>> FileTable::find_one(PathView path, std::string_view lock) {
-  if (!is_valid_utf8(path.text())) return std::nullopt;
+  if (!is_valid_utf8(path.text())) return std::nullopt;  // check_new() rejects such a path, so it has no row
   auto result = run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntryColumns, lock), {path.text()});
   if (!result) return std::unexpected(std::move(result.error()));
   if (result->rows.empty()) return std::nullopt;
@@ -220,7 +222,8 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
     const size_t list_size = params.size();  // the statement has two lists of this size
     for (const std::string& key : keys) params.emplace_back(std::string_view(key));
     params.resize(2 * list_size, params.back());
-    // A single statement reads each directory and its children from the same snapshot.
+    // A single statement reads each directory and its children from the same snapshot. The first column is 0 for the
+    // row of a directory itself and 1 for a child.
     auto result = run(dirs[unique_dirs[at]],
                       fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
                                   "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'",

@@ -27,7 +27,7 @@ Result<void> Mutation::lock(MutationGate& gate, Deadline deadline, int64_t defau
 void Mutation::begin() {
   // We hold the lock, so a file that is already marked as running belongs to an earlier call that timed out. That call
   // may overwrite our data, and its record may be dropped before our put arrives. Nothing would then invalidate our
-  // value, so publish() must not store it.
+  // value, so publish() must not store it. If `late_apply_bound_ms` is 0, no call takes effect after it has returned.
   const auto is_running_file = [&](const AffectedObject& object) {
     return object.kind == ObjectKind::file && recorder_.is_running(object.record.trail, object.kind);
   };

@@ -59,7 +59,8 @@ class MariadbConnection final : public Connection {
   uint64_t max_packet_bytes_ = 0;   // the server's max_allowed_packet
   std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait
   bool usable_ = true;
-  std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first
+  // Prepared statements by their SQL text. Declared last, so that they are closed while `connection_` is still open.
+  std::unordered_map<std::string, Statement> statements_;
 };
 
 }  // namespace ragfs::sql

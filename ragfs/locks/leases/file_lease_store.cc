@@ -141,6 +141,8 @@ Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const Loc
       file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
     }
     if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
+    // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
+    // and only LeaseManager's in-memory table holds the lock.
     if (is_shared(file)) targets.push_back({request.path, std::move(file), request.tree, request.make_parents});
   }
   if (!request.tree) return targets;
@@ -212,9 +214,11 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, con
   }
   const Exclusive exclusive(*this, *file, is_new);
   if (file->invalid) return attach(target, owner, adopted);  // another thread has just erased it from files_
+  // Counted before the I/O, because rewrite() derives the token's kind from it. A failure undoes this below.
   file->tree_references += target.tree ? 1 : 0;
   Result<bool> held = true;
   if (adopted != nullptr) {
+    // Adoption: a compare-and-swap from the parked token to one with this store's suffix.
     if (is_new) file->stored = *adopted;
     held = rewrite(*file, owner + adopter_suffix_);
   } else if (is_new) {
@@ -223,6 +227,8 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, con
     held = created.has_value();
     if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
   } else {
+    // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
+    // tree token if `target` needs one.
     held = rewrite(*file, file->stored.owner);
   }
   if (held && *held) {
@@ -251,6 +257,7 @@ void FileLeaseStore::detach(const Reference& reference, bool parked) {
   file.tree_references -= reference.tree ? 1 : 0;
   if (parked && file.parked_references > 0) --file.parked_references;
   if (--file.references > 0) {
+    // Downgrade the token to an exact lock. After an error it excludes more than necessary until the next renewal.
     if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
     return;
   }
@@ -303,6 +310,7 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
 }
 
 Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+  // While the file is displaced, its guard holds the lock. Renew the guard first; if it is lost, so is the lock.
   if (file.guard != nullptr && !file.invalid) {
     const Exclusive exclusive(*this, *file.guard);
     const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
@@ -332,7 +340,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (*held && had_gap) {
     const auto found = io_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
-    held = found && !*found;
+    held = found && !*found;  // a failed search cannot rule out a conflict, so the lock counts as lost
     if (!*held) (void)io_.remove(file.name, file.stored);
   }
   if (!*held) forget(file);
@@ -351,6 +359,7 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
   const auto renew_files = [&] {
     for (size_t i = next++; i < all.size() && !stop; i = next++) {
       const Exclusive exclusive(*this, *all[i]);
+      // The scope ends a wait for the backend's server. `stop` also ends the retries of LockFileIo::replace().
       const InterruptScope scope([&] { return stop || all[i]->interrupt_renewal; });
       (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
     }
@@ -411,12 +420,13 @@ bool FileLeaseStore::holds(const Requests& requests, const std::string& owner) c
 // --- handoff ---
 
 bool FileLeaseStore::park(const Requests& requests, const std::string& owner) {
+  // `complete`: every lock has a renewed lock file, so the files alone exclude other owners (LeaseStore::park()).
   bool complete = std::ranges::all_of(requests, [&](const LockRequest& request) { return is_shared(request.path); });
   for (const Reference& reference : references_of(requests, owner)) {
     File& file = *reference.file;
     const Exclusive exclusive(*this, file);
     complete = rewrite(file, owner).value_or(false) && !file.displaced && complete;
-    ++file.parked_references;
+    ++file.parked_references;  // also after a failure, because the handoff proceeds and the lease is parked
   }
   return complete;
 }
@@ -480,6 +490,7 @@ Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const Lock
         {
           const Exclusive exclusive(*this, *reference.file);
           (void)rewrite(*reference.file, handoff.owner_id);
+          // Counts this reference as parked, because detach() decrements the count, which other leases may share.
           ++reference.file->parked_references;
         }
         detach(reference, /*parked=*/true);

@@ -28,10 +28,12 @@ struct LockConflict {
 // Identifies a lease that its holder has handed off, so that another thread or process can take it over ("adopt" it).
 // Comes from the caller, so every field must be verified.
 struct LockHandoff {
-  std::string lease_ref;  // "" in handoffs of old OpenViking versions, which skip LeaseManager::hand_off()
-  std::string owner_id;
-  std::vector<std::string> lock_paths;
-  // The paths that the lease claims to lock, without `lock_path`. Empty in handoffs of old OpenViking versions.
+  // The ID of the lease in the holder's process. "" in handoffs of old OpenViking versions, which skip
+  // LeaseManager::hand_off().
+  std::string lease_ref;
+  std::string owner_id;                 // the owner that is recorded in the lease's lock files
+  std::vector<std::string> lock_paths;  // the LockRequest::lock_path of each lock of the lease
+  // The locks that the lease claims to hold. Their `lock_path` is not set. Empty for old OpenViking versions.
   std::vector<LockRequest> covered;
 };
 

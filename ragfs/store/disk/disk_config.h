@@ -32,7 +32,7 @@ struct DiskTierConfig {
   uint32_t max_open_files = 4'096;                // cached descriptors of data files
   bool io_uring = true;                           // read with io_uring if the kernel supports it
   bool direct_io = true;                          // use O_DIRECT if the file system supports it
-  bool attach = false;                            // probe the disk, discard its objects and remove the DRAIN file
+  bool attach = false;                            // test the disk, discard its objects and remove the DRAIN file
   const Clock* clock = &Clock::system();          // must outlive the tier
 
   // Errors: config; the message names the field, its value and the allowed range.
@@ -42,10 +42,12 @@ struct DiskTierConfig {
 struct DiskTierEvents {
   StoreLog log;
   std::function<void()> on_fence;  // called at most once; must not block
+  // Space is freed by removing whole buckets. The next two callbacks preserve some of their records (reclaimer.h).
   // Called before records are read from a bucket that is about to be removed. Returns a ticket: a sequence number with
   // which `reinsert` detects keys that were put or erased in the meantime (change_tracker.h).
   std::function<uint64_t()> before_reinsert;
-  // Receives each record of that bucket that should be written again, together with the ticket.
+  // Receives the ticket and each record to write again. An eviction passes records that were read since they were
+  // written. A purge, which removes all keys with given prefixes, passes the records of the other keys.
   std::function<void(DiskRecord record, uint64_t ticket)> reinsert;
 };
 

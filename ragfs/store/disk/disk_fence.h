@@ -5,10 +5,10 @@
 // on errno_class(), an error is ignored, fences immediately, or triggers a check.
 //
 // The check calls fstat() on a directory descriptor opened at startup, or on the path if there is no descriptor. If the
-// failed call could modify the file system, the check calls syncfs() first. Only fstat() decides, for two reasons:
-// - When a device dies, XFS returns the first EIO before it shuts down. syncfs() forces a journal write, which causes
-//   the shutdown, and fstat() then fails with EIO.
-// - A single bad block on a healthy disk makes syncfs() fail once, but not fstat().
+// failed call could modify the file system, the check calls syncfs() first. Only the result of fstat() counts:
+// - syncfs() is called for its side effect. When a device fails, XFS returns the first EIO before it shuts down.
+//   syncfs() forces a journal write, which causes the shutdown, and fstat() then fails with EIO.
+// - The result of syncfs() is ignored, because a single bad block on a healthy disk also makes it fail once.
 //
 //   healthy --report(fence_now)-------------------------------> fenced
 //      |  ^--- check passed (logged) ---.                          ^

@@ -66,8 +66,8 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
   if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
   std::shared_ptr<OwnedFd> fd;  // find() sets it only if the data file is already open
   std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
-  // The bucket was evicted, which deletes its meta file. A restart cannot recover the record, so a later erase needs no
-  // tombstone and the index entry can be dropped.
+  // The bucket was evicted, which deletes its meta file (the list of its records). A restart cannot recover the record,
+  // so a later erase needs no tombstone and the index entry can be dropped.
   if (bucket == nullptr) {
     index_.drop(hash, entry->bucket);
     return miss(DiskCounter::misses);
@@ -79,7 +79,8 @@ std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Dea
     return miss(DiskCounter::misses);
   }
   if (fd != nullptr && !buckets_.direct()) {
-    // Try the page cache first. Only direct I/O needs a block-aligned buffer.
+    // Try the page cache first; read_cached() fails unless all bytes are there. Only direct I/O needs a block-aligned
+    // buffer.
     Request cached(*entry, std::move(bucket), alignof(std::max_align_t));
     cached.result = io_.read_cached(fd->get(), cached.buffer.data(), cached.bytes(), cached.start);
     if (cached.result >= 0) return validate(cached, key);

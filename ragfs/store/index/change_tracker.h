@@ -2,8 +2,8 @@
 //
 // Values move between memory and disk without a lock held, so a copy could overwrite a newer value or undo an erase.
 // The copier therefore takes a ticket (a sequence number) first, and validates it under the destination's lock:
-//   copy:    ticket = now(); read the value; lock { if (!changed_since(ticket)) publish; }
-//   change:  begin(); lock { replace or remove }; end();
+//   copy:    ticket = now(); read the value; lock { if (!changed_since(hash, ticket)) publish; }
+//   change:  begin(hash); lock { replace or remove }; end(hash);
 // If the copier gets the lock first, the change overwrites its copy. Otherwise the change is either still in progress
 // or has ended with a sequence number above the ticket, and the copy is discarded. Keys share slots by hash, so false
 // positives are possible.
@@ -23,8 +23,8 @@ class ChangeTracker {
   uint64_t now() const noexcept { return sequence_.load(); }
   void begin(uint64_t hash) noexcept { slot(hash).in_progress.fetch_add(1); }
   void end(uint64_t hash) noexcept { end(slot(hash)); }
-  // Marks all keys as changing, which stops copies between tiers. A purge scans the tiers one after another for the
-  // values to erase (SecondTier::ScanGuard), and would otherwise miss a value that is in transit.
+  // Marks all keys as changing, which stops copies between tiers. A purge erases all keys with given prefixes.
+  // It scans the tiers one after another (SecondTier::ScanGuard), and would otherwise miss a value that is in transit.
   void begin_all() noexcept { all_.in_progress.fetch_add(1); }
   void end_all() noexcept { end(all_); }
   bool changed_since(uint64_t hash, uint64_t ticket) const noexcept {
