@@ -70,7 +70,7 @@ def test_lock_files_are_refused_if_the_mount_could_not_test_the_store(minio, tmp
     with endpoint(lambda request: DENIED if "/p/.ragfs" in request.path else ignoring(request)) as url:
         (mounted, written), _ = module_calls(url, "p", [["write", "/local/d/f", "x"]])
     assert not errors([mounted]) and "pathlock.provider to memory or cache" in written["message"]
-    assert objects_below(minio, "p/d/") == {}
+    assert objects_below(minio, "p/d/").keys() <= {""}, "no file; the lock may have created its directory"
 
 
 def test_stores_without_other_optional_features(minio, tmp_path):
