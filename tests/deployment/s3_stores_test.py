@@ -336,6 +336,23 @@ def seaweedfs(tmp_path):
         yield url
 
 
+def check_file_cannot_replace_leftover_directory(store: str, tmp_path: Path) -> None:
+    """The store's cleanup of an emptied directory would delete a file that took its name."""
+    put_objects(store, {"reuse/gone/f": "x", "reuse/kept": "k"})
+
+    def emptied(request):  # hides the file instead of deleting it, so the cleanup cannot run during the test
+        status, headers, body = send(store, request)
+        if request.query.get("prefix") == "reuse/gone/":
+            body = re.sub(rb"<Contents>.*</Contents>", b"", body, flags=re.DOTALL)
+        return status, headers, body
+
+    with endpoint(emptied) as url:
+        for command in (["write", "/local/gone", "file"], ["mv", "/local/kept", "/local/gone"]):
+            result = ragfs(*cli(tmp_path, url, "reuse"), *command)
+            assert result.returncode != 0 and "has yet to clean up" in result.stderr, (command, result.stderr)
+    assert objects_below(store, "reuse/") == {"gone/f": "x", "kept": "k"}
+
+
 def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_path):
     with endpoint(lambda request: send(seaweedfs, request)) as disguised:
         for prefix, url in (("direct", seaweedfs), ("proxied", disguised)):
@@ -355,6 +372,6 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
             assert "normalize_encoding_chars" in ragfs(*options, "write", "/local/d\\kept", "x").stderr
             # The store omits "kept" from a short listing without a delimiter, because empty directories precede it.
             assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
-            succeeds(*options, "write", "/local/d/gone0", "file")
             succeeds(*options, "mv", "/local/d", "/local/e")
-            assert objects_below(seaweedfs, f"{prefix}/e/") == {"gone0": "file", "kept": "k"}
+            assert objects_below(seaweedfs, f"{prefix}/e/") == {"kept": "k"}
+    check_file_cannot_replace_leftover_directory(seaweedfs, tmp_path)

@@ -20,16 +20,16 @@ Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, co
   return all;
 }
 
-// The store refuses to delete a directory that is not empty, so a concurrent write is not lost.
-Result<void> remove_leftover_directory(const Bucket& bucket, TrackedCall& call, const std::string& prefix) {
-  const Result<ListingPage> listing = whole_directory(bucket, call.ctx, prefix);
-  if (!listing) return std::unexpected(listing.error());
-  if (!listing->objects.empty()) return fail(ErrorCode::is_a_directory, prefix);
-  for (const std::string& child : listing->prefixes) {
-    if (Result<void> removed = remove_leftover_directory(bucket, call, child); !removed) return removed;
-  }
-  const Result<bool> removed = bucket.remove(call, prefix, "");
-  return removed ? Result<void>() : std::unexpected(removed.error());
+// Returns why a file cannot take the name of the stored directory `prefix`. Deleting a leftover directory would not
+// help: the store's pending cleanup goes by name, and would delete the new file instead.
+Result<void> refuse_directory_name(const Bucket& bucket, const Context& ctx, const std::string& prefix) {
+  const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
+  if (!found) return std::unexpected(found.error());
+  if (!found->empty()) return fail(ErrorCode::is_a_directory, prefix);
+  return fail(ErrorCode::would_block,
+              prefix +
+                  ": SeaweedFS has yet to clean up this removed directory, and would delete a file of the same "
+                  "name; retry in a few minutes or use another name");
 }
 
 // The keys whose existence prevents a write of `key`: its ancestors as files and, for a file, itself as a directory.
@@ -129,7 +129,7 @@ std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, 
       if (!found && !is_denied(found)) {
         results[i] = std::unexpected(found.error());
       } else if (found && *found) {
-        results[i] = other.ends_with('/') ? remove_leftover_directory(bucket, call, other)
+        results[i] = other.ends_with('/') ? refuse_directory_name(bucket, call.ctx, other)
                                           : fail(ErrorCode::not_a_directory, keys[i]);
       }
       if (!results[i]) break;
