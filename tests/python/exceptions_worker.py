@@ -3,6 +3,7 @@
 Arguments: a directory, and the parameters of a working s3fs mount as JSON. OpenViking's own exception classes are used.
 """
 
+import contextlib
 import json
 import os
 import resource
@@ -104,6 +105,9 @@ def redis_failures() -> None:
         record("handoff claims too much", adopter.pathlock_adopt, {},
                {**handoff, "covered_paths": [{"path": "/local/a", "kind": "tree"}]})
         redis.kill()
+        # Upstream's class for the first failure depends on whether it has noticed the closed connection yet.
+        with contextlib.suppress(Exception):
+            client.read("/queue/q/dequeue")
         record("dequeue without Redis", client.read, "/queue/q/dequeue")
         record("lock without Redis", client.pathlock_acquire_exact, {}, "/local/a/g")
         record("is_locked without Redis", client.pathlock_is_locked, {}, "/local/a/g")

@@ -29,9 +29,10 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
 // directories. Deletes nothing in the store.
 Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes);
 
-// Call before writing `keys`. Checks that each key can be written, and deletes leftover directories of the same name.
+// Call before writing `keys`. Checks that each key can be written.
 // Returns one result per key. All are successful unless the store is known to be hierarchical.
-// Errors: not_a_directory (an ancestor is a file); is_a_directory (keys exist below it); those of the requests.
+// Errors: not_a_directory (an ancestor is a file); is_a_directory (keys exist below it); would_block (a leftover
+// directory has its name); those of the requests.
 std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys);
 
 }  // namespace ragfs::s3
