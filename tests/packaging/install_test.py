@@ -134,7 +134,7 @@ def check_minimal_program(installed):
     version = json.loads(run(installed.program, "version", "--json"))
     assert version["features"] == []
     assert version["backends"] == ["localfs", "memfs", "sqlfs", "kvfs", "queuefs", "serverinfofs"]
-    assert version["providers"] == ["embedded", "mooncake", "disabled"]
+    assert version["providers"] == ["embedded", "mooncake", "dynamic", "disabled"]
     assert not re.search(r"\b(redis|s3|s3fs|postgres|mariadb|uring|server|git)\b", run(installed.program, "version"))
 
     def sql(backend):
