@@ -219,6 +219,12 @@ struct GlobPage {
   std::string next_token;  // empty on the last page
 };
 
+// Selects the files below the root of a search, in the same way on every backend. Binary files are always skipped.
+struct GrepFilter {
+  bool hidden = false;     // also search names that start with '.'; ".abstract.md" and ".overview.md" always are
+  bool no_ignore = false;  // also search the paths that .gitignore and .ignore files exclude
+};
+
 struct GrepOptions {
   std::string pattern;  // RE2 syntax
   bool recursive = false;
@@ -230,6 +236,8 @@ struct GrepOptions {
   uint64_t after_context = 0;           // lines
   // As in TreeOptions, but also for files. With `ripgrep_semantics`, they are skipped even if this is empty.
   UnreadableSink on_unreadable;
+  // If unset, Ragfs::fs() uses the default filter, and a backend follows upstream; see `ripgrep_semantics`.
+  std::optional<GrepFilter> filter = {};
 };
 
 struct GrepLine {
@@ -260,7 +268,7 @@ struct FileSystemTraits {
   bool symlinks = false;                // a path may contain symlinks
   bool implicit_directories = false;    // a directory exists while there are entries below it
   bool case_insensitive = false;        // names ignore case; disables caching
-  bool ripgrep_semantics = false;       // grep() skips hidden, ignored and binary files
+  bool ripgrep_semantics = false;       // grep() without a filter skips hidden, ignored and binary files
   // Requests are slow round trips, but one request can list many directories; see read_dirs_below().
   bool recursive_listing = false;
   bool listings_include_versions = false;  // listings set FileInfo::version_hash

@@ -239,11 +239,14 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   GrepSource source;
   source.directories = listings.source();
   source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
+  source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) {
+    return read_for_grep(ctx, file, offset, size);
+  };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     // If `file` is `path`, the search covers a single file and there is nothing to prefetch.
     if (reads_in_batches && !planned && file != path) {
       planned = true;
-      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, listings.source());
+      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, source);
       if (!files) return std::unexpected(std::move(files.error()));
       listings.forget_upcoming();
       batched.emplace(cached, ctx, *std::move(files), mount_.policy().config().max_file_size_bytes);

@@ -124,7 +124,7 @@ Result<void> check_unencrypted(FileSystem& backend, GuardState state) {
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
                                          KeyRule rule)
     : FileSystemWrapper(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
-  traits_.ripgrep_semantics = false;  // grep() here does not skip hidden, ignored or binary files
+  traits_.ripgrep_semantics = false;  // as upstream: without a filter, grep() here searches every file
   traits_.reads_whole = true;         // a range read decrypts the whole file
 }
 
@@ -535,7 +535,11 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
     }
     return content.slice(offset, size);
   };
-  DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
+  GrepSource source;
+  source.directories.list = [&](PathView dir) { return read_dir(ctx, dir); };
+  source.stat = [&](PathView file) { return stat(ctx, file); };
+  source.read = read_chunk;
+  source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); };
   std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
   // Only storage with recursive_listing needs the stat. For other storage, the placeholder error skips the next block.
   const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
@@ -550,15 +554,14 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
       if (entry.info.is_dir()) listings.try_emplace(entry.path);  // it may be empty
       listings[std::string(PathView::from_normal(entry.path).parent().text())].push_back(std::move(entry.info));
     }
-    directories.list = [&](PathView dir) {
+    source.directories.list = [&](PathView dir) {
       const auto cached = listings.find(dir.text());
       return cached == listings.end() ? read_dir(ctx, dir) : cached->second;
     };
-    auto files = files_to_search(ctx, path, options, directories);
+    auto files = files_to_search(ctx, path, options, source);
     if (!files) return std::unexpected(std::move(files.error()));
     prefetcher.emplace(*this, ctx, *std::move(files), kMaxPrefetchFileBytes);
   }
-  const GrepSource source{directories, [&](PathView file) { return stat(ctx, file); }, read_chunk};
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }
 

@@ -177,8 +177,13 @@ Result<GlobPage> AgfsView::glob(const Context& ctx, PathView path, std::string_v
   return FileSystem::glob(ctx, path, pattern, options);
 }
 
-// Each mount searches its own subtree with its own grep semantics. Files that a nested mount shadows give no matches.
+// Each mount searches its own subtree. Files that a nested mount shadows give no matches.
 Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
+  if (!options.filter) {
+    GrepOptions filtered = options;
+    filtered.filter = GrepFilter{};
+    return grep(ctx, path, filtered, sink);
+  }
   const std::vector<Mount> nested = mounts_->mounts_below(path);
   if (nested.empty()) return inner_->grep(ctx, path, options, sink);
   const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);

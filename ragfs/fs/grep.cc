@@ -27,36 +27,44 @@ constexpr std::string_view kCostlyIgnoreRules =
 // True if a listed file has since been removed, or replaced by a directory.
 bool was_removed(const Error& error) { return is_absence(error.code) || error.code == ErrorCode::is_a_directory; }
 
-class Grep {
+bool is_summary(const FileInfo& info) {
+  return !info.is_dir() && (info.name == ".abstract.md" || info.name == ".overview.md");
+}
+
+GrepStyle effective_style(const GrepOptions& options, const GrepStyle& backend_style) {
+  if (!options.filter) return backend_style;
+  return {.skip_hidden = !options.filter->hidden,
+          .skip_binary = true,
+          .ignore_files = !options.filter->no_ignore,
+          .decode_bom = true,
+          .skip_unreadable = backend_style.skip_unreadable,
+          .keep_summaries = true};
+}
+
+// Walks a directory and selects the files to search.
+class FileSelector {
  public:
-  Grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style, const GrepSource& source,
-       const GrepSink& sink, const LinePattern& pattern)
-      : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), sink_(sink), pattern_(pattern) {
-    matches_left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
-    if (!on_unreadable_ && style.skip_unreadable) on_unreadable_ = [](PathView) {};
+  FileSelector(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style,
+               const GrepSource& source, SearchBudget& budget)
+      : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), budget_(budget) {
     // An exclude path that is not normalized excludes nothing.
     if (PathView::is_normal(options.exclude_path)) exclude_ = PathView::from_normal(options.exclude_path);
   }
 
-  Result<void> run() {
-    if (matches_left_ == 0 || is_excluded(root_)) return {};
-    const Result<FileInfo> info = source_.stat(root_);
-    if (!info) return std::unexpected(info.error());
-    if (!info->is_dir()) {
-      const Result<bool> searched = search(root_, ".");
-      return searched ? Result<void>{} : std::unexpected(searched.error());
-    }
+  bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
+
+  Result<void> for_each_file(const UnreadableSink& on_unreadable, const WalkVisitor& visit) {
     WalkRules rules;
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
-    rules.on_unreadable = on_unreadable_;
+    rules.on_unreadable = on_unreadable;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
     rules.enter = [this](const WalkItem& item) { return !should_skip(item); };
     const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
-    Result<void> walked = walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
+    Result<void> walked = walk(ctx_, root_, rules, directories, [&](const WalkItem& item) -> Result<bool> {
       const bool skipped = item.info->kind != FileKind::file || should_skip(item);
       if (!budget_.ok()) return false;  // the ignore rules exhausted the budget; reported after the walk
-      return skipped ? true : search(item.path, item.rel_path);
+      return skipped ? true : visit(item);
     });
     if (walked && !budget_.ok()) return std::unexpected(budget_.error(root_.text(), kCostlyIgnoreRules));
     return walked;
@@ -69,14 +77,13 @@ class Grep {
     uint64_t bytes = 0;
   };
 
-  bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
-
   bool should_skip(const WalkItem& item) {
     if (is_excluded(item.path)) return true;
     // As in ripgrep, a file that a "!" rule includes is searched even if it is hidden.
     const IgnoreRules::Verdict verdict =
         style_.ignore_files ? ignore_verdict(item.path, item.info->is_dir()) : IgnoreRules::Verdict::none;
     if (verdict != IgnoreRules::Verdict::none) return verdict == IgnoreRules::Verdict::ignore;
+    if (style_.keep_summaries && is_summary(*item.info)) return false;
     return style_.skip_hidden && is_hidden_name(item.info->name);
   }
 
@@ -104,9 +111,11 @@ class Grep {
     std::erase_if(rules_, [&](const auto& entry) { return !dir.is_within(PathView::from_normal(entry.first)); });
     DirectoryRules found;
     for (const FileInfo& info : *entries) {
-      if (info.kind != FileKind::file) continue;
-      if (info.name == ".gitignore") found.gitignore = load_rules(dir, info.name, found.bytes);
-      if (info.name == ".ignore") found.ignore = load_rules(dir, info.name, found.bytes);
+      if (info.kind != FileKind::file || (info.name != ".gitignore" && info.name != ".ignore")) continue;
+      const Result<Bytes> text = read_rules(dir, info.name);
+      if (!text) return std::unexpected(text.error());
+      found.bytes += text->size();
+      (info.name == ".ignore" ? found.ignore : found.gitignore) = IgnoreRules::parse(text->view());
     }
     uint64_t bytes = found.bytes;
     for (const auto& entry : rules_) bytes += entry.second.bytes;
@@ -117,16 +126,49 @@ class Grep {
     return entries;
   }
 
-  // An ignore file that cannot be read ignores nothing. Adds the size of the file to `bytes`.
-  IgnoreRules load_rules(PathView dir, std::string_view name, uint64_t& bytes) const {
+  // An ignore file that is gone or may not be read ignores nothing. A storage failure must not change the results.
+  Result<Bytes> read_rules(PathView dir, std::string_view name) const {
     const Result<Path> path = Path::join(dir, name);
-    if (!path) return {};
-    const Result<Bytes> text = source_.read(*path, 0, kMaxIgnoreFileBytes);
-    if (!text) return {};
-    bytes += text->size();
-    return IgnoreRules::parse(text->view());
+    if (!path) return Bytes();
+    const auto& read = source_.read_unordered ? source_.read_unordered : source_.read;
+    Result<Bytes> text = read(*path, 0, kMaxIgnoreFileBytes);
+    if (!text && (was_removed(text.error()) || text.error().code == ErrorCode::permission_denied)) return Bytes();
+    return text;
   }
 
+  const Context& ctx_;
+  const PathView root_;
+  const GrepOptions& options_;
+  const GrepStyle style_;
+  const GrepSource& source_;
+  SearchBudget& budget_;
+  std::optional<PathView> exclude_;
+  std::map<std::string, DirectoryRules, std::less<>> rules_;
+};
+
+class Grep {
+ public:
+  Grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style, const GrepSource& source,
+       const GrepSink& sink, const LinePattern& pattern)
+      : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), sink_(sink), pattern_(pattern) {
+    matches_left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
+    if (!on_unreadable_ && style.skip_unreadable) on_unreadable_ = [](PathView) {};
+  }
+
+  Result<void> run() {
+    FileSelector selector(ctx_, root_, options_, style_, source_, budget_);
+    if (matches_left_ == 0 || selector.is_excluded(root_)) return {};
+    const Result<FileInfo> info = source_.stat(root_);
+    if (!info) return std::unexpected(info.error());
+    if (!info->is_dir()) {
+      const Result<bool> searched = search(root_, ".");
+      return searched ? Result<void>{} : std::unexpected(searched.error());
+    }
+    return selector.for_each_file(on_unreadable_,
+                                  [this](const WalkItem& item) { return search(item.path, item.rel_path); });
+  }
+
+ private:
   // Searches one file. `label` is the file name in its matches: the path relative to the root, or "." for the root.
   // Returns false if the whole search should stop.
   Result<bool> search(PathView path, std::string_view label) {
@@ -155,33 +197,26 @@ class Grep {
   const Context& ctx_;
   const PathView root_;
   const GrepOptions& options_;
-  const GrepStyle& style_;
+  const GrepStyle style_;
   const GrepSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
   UnreadableSink on_unreadable_ = options_.on_unreadable;
   SearchBudget budget_{ctx_};  // limits the CPU time of matching; input earns it and matching spends it
-  std::optional<PathView> exclude_;
   uint64_t matches_left_ = 0;  // remaining under node_limit
-  std::map<std::string, DirectoryRules, std::less<>> rules_;
 };
 
 }  // namespace
 
 Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView root, const GrepOptions& options,
-                                                  const DirectorySource& directories) {
-  const PathView excluded =
-      PathView::is_normal(options.exclude_path) ? PathView::from_normal(options.exclude_path) : PathView();
-  const auto in_excluded_tree = [&](PathView path) { return !excluded.is_root() && path.is_within(excluded); };
+                                                  const GrepSource& source) {
+  SearchBudget budget{ctx};
+  FileSelector selector(ctx, root, options, effective_style(options, GrepStyle::everything()), source, budget);
+  UnreadableSink on_unreadable;
+  if (options.on_unreadable) on_unreadable = [](PathView) {};  // the search itself reports them
   std::vector<SearchedFile> files;
-  WalkRules rules;
-  rules.level_limit = options.recursive ? options.level_limit : 1;
-  if (options.on_unreadable) rules.on_unreadable = [](PathView) {};  // the search itself reports them
-  rules.enter = [&](const WalkItem& item) { return !in_excluded_tree(item.path); };
-  const Result<void> walked = walk(ctx, root, rules, directories, [&](const WalkItem& item) -> Result<bool> {
-    if (item.info->kind == FileKind::file && !in_excluded_tree(item.path)) {
-      files.push_back({Path(item.path), item.info->size});
-    }
+  const Result<void> walked = selector.for_each_file(on_unreadable, [&](const WalkItem& item) -> Result<bool> {
+    files.push_back({Path(item.path), item.info->size});
     return true;
   });
   if (!walked) return std::unexpected(walked.error());
@@ -192,7 +227,7 @@ Result<void> walk_grep(const Context& ctx, PathView root, const GrepOptions& opt
                        const GrepSource& source, const GrepSink& sink) {
   const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
   if (!pattern) return std::unexpected(pattern.error());
-  return Grep(ctx, root, options, style, source, sink, *pattern).run();
+  return Grep(ctx, root, options, effective_style(options, style), source, sink, *pattern).run();
 }
 
 }  // namespace ragfs

@@ -1,6 +1,6 @@
 // IgnoreRules: the parsed rules of one .gitignore or .ignore file.
 //
-// grep on a local tree uses them to skip files. They are not access control: an ignored file can still be read.
+// grep uses them to skip files. They are not access control: an ignored file can still be read.
 // Thread safety: immutable after parse().
 #pragma once
 

@@ -95,12 +95,13 @@ Result<GlobPage> S3FileSystem::glob(const Context& ctx, PathView path, std::stri
 Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const bool one_level = !options.recursive || (options.level_limit && *options.level_limit <= 1);
   std::optional<KeyTree> tree;
-  DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
-  if (!one_level) directories = flat_source(ctx, path, tree);
+  GrepSource source;
+  source.directories.list = [&](PathView dir) { return read_dir(ctx, dir); };
+  if (!one_level) source.directories = flat_source(ctx, path, tree);
   std::optional<ReadAhead> read_ahead;
   // Starts prefetching the files in the order in which the search reads them.
   const auto start_read_ahead = [&]() -> Result<void> {
-    const Result<std::vector<SearchedFile>> found = files_to_search(ctx, path, options, directories);
+    const Result<std::vector<SearchedFile>> found = files_to_search(ctx, path, options, source);
     if (!found) return std::unexpected(found.error());
     std::vector<ReadAhead::File> files;
     for (const SearchedFile& file : *found) {
@@ -111,8 +112,7 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
     read_ahead.emplace(bucket_, *std::move(group), std::move(files));
     return {};
   };
-  GrepSource source;
-  source.directories = directories;
+  source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); };
   source.stat = [&](PathView file) { return stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (file == path) return read(ctx, file, offset, size);  // a single file

@@ -119,7 +119,8 @@ Result<void> SqlFileSystem::grep(const Context& ctx, PathView path, const GrepOp
   };
   const GrepSource source{
       std::move(directories), [&](PathView file) { return stat(ctx, file); },
-      [&](PathView file, uint64_t offset, uint64_t size) { return contents.read(file, offset, size); }};
+      [&](PathView file, uint64_t offset, uint64_t size) { return contents.read(file, offset, size); },
+      [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); }};
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }
 
