@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -32,6 +33,7 @@ struct BackendUse {
   std::string identity;                         // empty if the backend has none
   std::vector<uint64_t> enclosing;              // identity hashes of its parent directories or shorter S3 prefixes
   std::map<uint64_t, std::string> directories;  // local directories to lock, by identity hash
+  std::optional<uint64_t> storage_hash;         // see IdentityUse::storage_hash
   bool process_local = false;                   // no other process can reach it
   bool cached = false;                          // its mount wants the cache
   bool changes_outside = false;                 // `revalidate_ms` is set: external writers are expected

@@ -32,6 +32,9 @@ struct IdentityUse {
   std::vector<uint64_t> enclosing;
   // The local directories on which the writer lock is taken (recovery/identity_lock.h), by identity hash.
   std::map<uint64_t, std::string> directories;
+  // Set if other identities can show the same stored objects under other paths, as S3 mounts with different key
+  // encodings do. It is equal for all of them, and replaces the identity hash in writer locks and overlap checks.
+  std::optional<uint64_t> storage_hash;
 };
 
 struct BackendDomain {
@@ -42,6 +45,8 @@ struct BackendDomain {
         salt(salt_in),
         write_salt(write_salt_in),
         use(std::move(use_in)) {}
+
+  uint64_t storage_hash() const { return use.storage_hash.value_or(identity_hash); }
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
   const PathSeeds seeds;         // for hashing paths to the IDs under which their records are stored
