@@ -39,7 +39,7 @@ std::string_view advice_for(ErrorCode code) {
 
 // The values of other labels may be host paths or server addresses.
 bool is_public_label(std::string_view name) {
-  return name == "op" || name == "status" || name == "errno" || name == "reason";
+  return name == "op" || name == "kind" || name == "status" || name == "errno" || name == "reason";
 }
 
 }  // namespace

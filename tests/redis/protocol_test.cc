@@ -194,9 +194,11 @@ TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile) {
   EXPECT_NE(no_file.error().message.find("appendonly"), std::string::npos) << no_file.error().message;
 }
 
-double metric(const RedisProvider& provider, std::string_view name) {
+double metric(const RedisProvider& provider, std::string_view name, std::string_view op = "") {
   const std::vector<ProviderMetric> metrics = provider.metrics();
-  const auto found = std::ranges::find_if(metrics, [&](const ProviderMetric& at) { return at.name == name; });
+  const auto found = std::ranges::find_if(metrics, [&](const ProviderMetric& at) {
+    return at.name == name && (op.empty() || at.labels.at(0).second == op);
+  });
   return found == metrics.end() ? -1 : found->value;
 }
 
@@ -207,12 +209,12 @@ TEST(RedisMetrics, CountEachCommand) {
   (void)provider->get(key_of(1), soon());
   (void)provider->get(key_of(2), soon());
   ASSERT_TRUE(provider->erase(key_of(1), soon()));
-  EXPECT_EQ(metric(*provider, "get_calls_total"), 2);
-  EXPECT_EQ(metric(*provider, "put_calls_total"), 1);
-  EXPECT_EQ(metric(*provider, "erase_calls_total"), 1);
-  EXPECT_EQ(metric(*provider, "get_timeouts_total"), 0);
-  EXPECT_GT(metric(*provider, "get_p50_us"), 0);
-  EXPECT_GE(metric(*provider, "get_p99_us"), metric(*provider, "get_p50_us"));
+  EXPECT_EQ(metric(*provider, "calls_total", "get"), 2);
+  EXPECT_EQ(metric(*provider, "calls_total", "put"), 1);
+  EXPECT_EQ(metric(*provider, "calls_total", "erase"), 1);
+  EXPECT_EQ(metric(*provider, "call_timeouts_total", "get"), 0);
+  EXPECT_GT(metric(*provider, "call_p50_us", "get"), 0);
+  EXPECT_GE(metric(*provider, "call_p99_us", "get"), metric(*provider, "call_p50_us", "get"));
   EXPECT_EQ(metric(*provider, "connections"), 1);
   EXPECT_EQ(metric(*provider, "pool_waits_total"), 1) << "the first call waited for the connection";
   EXPECT_GT(metric(*provider, "pool_wait_ns_total"), 0);
@@ -227,8 +229,8 @@ TEST(RedisMetrics, CountTimeoutsAndReconnects) {
   EXPECT_FALSE(provider->get(key_of(1), Deadline::in_ms(300)));
   proxy.set(Fault::none);
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
-  EXPECT_EQ(metric(*provider, "get_timeouts_total"), 1);
-  EXPECT_GE(metric(*provider, "get_failures_total"), 1);
+  EXPECT_EQ(metric(*provider, "call_timeouts_total", "get"), 1);
+  EXPECT_GE(metric(*provider, "call_failures_total", "get"), 1);
   EXPECT_EQ(metric(*provider, "connections_lost_total"), 1);
   EXPECT_EQ(metric(*provider, "connects_total"), 2);
 }

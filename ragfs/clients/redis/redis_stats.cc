@@ -1,7 +1,5 @@
 #include "ragfs/clients/redis/redis_stats.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
 namespace ragfs::redis {
@@ -37,24 +35,23 @@ double RedisStats::percentile_us(const Calls& calls, double quantile) {
   return static_cast<double>(uint64_t{1} << (kBuckets - 1)) / 1e3;
 }
 
-std::vector<std::pair<std::string, double>> RedisStats::snapshot() const {
-  std::vector<std::pair<std::string, double>> out;
+std::vector<ProviderMetric> RedisStats::snapshot() const {
+  std::vector<ProviderMetric> out;
+  const auto value = [](const std::atomic<uint64_t>& counter) { return static_cast<double>(counter.load(kRelaxed)); };
   for (size_t i = 0; i < kCommandCount; ++i) {
     const Calls& calls = calls_[i];
-    const std::string_view name = kCommandNames[i];
-    out.push_back({fmt::format("{}_calls_total", name), static_cast<double>(calls.count.load(kRelaxed))});
-    out.push_back({fmt::format("{}_failures_total", name), static_cast<double>(calls.failures.load(kRelaxed))});
-    out.push_back({fmt::format("{}_timeouts_total", name), static_cast<double>(calls.timeouts.load(kRelaxed))});
-    out.push_back({fmt::format("{}_ns_total", name), static_cast<double>(calls.ns.load(kRelaxed))});
-    out.push_back({fmt::format("{}_p50_us", name), percentile_us(calls, 0.5)});
-    out.push_back({fmt::format("{}_p99_us", name), percentile_us(calls, 0.99)});
+    const std::vector<std::pair<std::string, std::string>> labels = {{"op", std::string(kCommandNames[i])}};
+    out.push_back({"calls_total", value(calls.count), labels});
+    out.push_back({"call_failures_total", value(calls.failures), labels});
+    out.push_back({"call_timeouts_total", value(calls.timeouts), labels});
+    out.push_back({"call_ns_total", value(calls.ns), labels});
+    out.push_back({"call_p50_us", percentile_us(calls, 0.5), labels});
+    out.push_back({"call_p99_us", percentile_us(calls, 0.99), labels});
   }
-  for (size_t i = 0; i < kEventCount; ++i) {
-    out.push_back({std::string(kEventNames[i]), static_cast<double>(events_[i].load(kRelaxed))});
-  }
+  for (size_t i = 0; i < kEventCount; ++i) out.push_back({std::string(kEventNames[i]), value(events_[i])});
   for (size_t i = 0; i < kReplyErrorCount; ++i) {
-    out.push_back({fmt::format("replies_{}_total", reply_error_name(static_cast<ReplyError>(i))),
-                   static_cast<double>(replies_[i].load(kRelaxed))});
+    const std::string kind(reply_error_name(static_cast<ReplyError>(i)));
+    out.push_back({"error_replies_total", value(replies_[i]), {{"kind", kind}}});
   }
   Removals all;
   {

@@ -11,12 +11,12 @@
 #include <map>
 #include <string>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/reply_error.h"
 #include "ragfs/error.h"
+#include "ragfs/provider.h"
 
 namespace ragfs::redis {
 
@@ -59,7 +59,7 @@ class RedisStats {
   // Records the latest eviction and expiry counts of one server process. `run_id` is the ID that Redis gives that
   // process. The metrics are sums over at most kMaxServers processes; a further one replaces an arbitrary other.
   void record_server_counts(const std::string& run_id, uint64_t evicted, uint64_t expired);
-  std::vector<std::pair<std::string, double>> snapshot() const;
+  std::vector<ProviderMetric> snapshot() const;
 
  private:
   static constexpr std::memory_order kRelaxed = std::memory_order_relaxed;

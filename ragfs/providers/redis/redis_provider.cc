@@ -513,8 +513,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
 }
 
 std::vector<ProviderMetric> RedisProvider::metrics() const {
-  std::vector<ProviderMetric> out;
-  for (auto& [name, value] : context_.stats.snapshot()) out.push_back({std::move(name), value});
+  std::vector<ProviderMetric> out = context_.stats.snapshot();
   size_t connections = 0;
   size_t in_flight = 0;
   if (auto pools = router_->primaries(Deadline::in_ms(0))) {
