@@ -81,9 +81,9 @@ Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, con
   add_option(config, "cluster_name", section.cluster_name);
   add_option(config, "connect_timeout_ms", std::to_string(section.connect_timeout_ms));
   add_option(config, "request_timeout_ms", std::to_string(section.request_timeout_ms));
-  add_option(config, "token", secrets.token);
   add_option(config, "access_key", section.access_key);
-  add_option(config, "secret_key", secrets.secret_key);
+  config.secrets.emplace_back("token", secrets.token);
+  config.secrets.emplace_back("secret_key", secrets.secret_key);
   add_option(config, "tenant_id", section.tenant_id);
   add_option(config, "cross_node", section.cross_node ? "1" : "0");
   add_option(config, "log_dir", log_dir);

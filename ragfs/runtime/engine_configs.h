@@ -12,8 +12,8 @@ namespace ragfs {
 
 // The values of the secrets. The section only names the environment variables or files that hold them.
 struct YuanrongSecrets {
-  std::string token;
-  std::string secret_key;
+  Secret token;
+  Secret secret_key;
 };
 
 // Also creates the SDK's log directory.

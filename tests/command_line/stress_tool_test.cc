@@ -89,10 +89,10 @@ TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
   const SqlConfig mariadb = sql_test::SqlServer::shared(Database::mariadb).fresh_config();
   SqlConfig sqlite;
   sqlite.db_path = dir_.file("tree.db");
-  dir_.write("secret", store.secret_access_key);
+  dir_.write("secret", store.secret_access_key.value());
   dir_.write("tree/kept.md", "kept");
   const auto sql_mount_line = [&](const char* name, const SqlConfig& config) {
-    dir_.write(std::string(name) + "-secret", config.server.password);
+    dir_.write(std::string(name) + "-secret", config.server.password.value());
     return fmt::format(
         "      - {{path: /{0}, type: sqlfs, sql: {{backend: {0}, port: {1}, user: {2}, password_file: {0}-secret, "
         "database: {3}}}}}\n",

@@ -41,7 +41,7 @@ Store local_store(const std::string& dir) {
 Store s3_store(const std::string& dir) {
   const s3_test::S3Server& server = s3_test::S3Server::shared();
   const s3::S3Config config = server.fresh_config();
-  std::ofstream(dir + "/secret") << config.secret_access_key;
+  std::ofstream(dir + "/secret") << config.secret_access_key.value();
   return {fmt::format("type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
                       "secret_access_key_file: secret}}",
                       config.bucket, config.endpoint, config.prefix, config.access_key_id),
@@ -65,7 +65,7 @@ Store sqlite_store(const std::string& dir) {
 template <Database kKind>
 Store server_store(const std::string& dir) {
   const SqlConfig config = sql_test::SqlServer::shared(kKind).fresh_config();
-  std::ofstream(dir + "/secret") << config.server.password << '\n';
+  std::ofstream(dir + "/secret") << config.server.password.value() << '\n';
   return {fmt::format("type: sqlfs, sql: {{backend: {}, port: {}, user: {}, password_file: secret, database: {}}}",
                       kKind == Database::postgresql ? "postgresql" : "mariadb", config.server.port, config.server.user,
                       config.server.database),

@@ -229,7 +229,7 @@ TEST_F(S3Faults, ReloadsRenewedProfileCredentials) {
   write_profile("old");
   ASSERT_EQ(::setenv("AWS_SHARED_CREDENTIALS_FILE", file.c_str(), 1), 0);
   config.access_key_id.clear();
-  config.secret_access_key.clear();
+  config.secret_access_key = "";
   config.profile = "work";
   open();
   const auto result = fs->read_dir(ctx, P("/"));

@@ -21,7 +21,7 @@ Result<s3::S3Response> send_requests(s3::S3Config config, const std::vector<s3::
   config.region = "us-east-1";
   config.attempts = 1;
   s3::Endpoint endpoint(config, std::make_unique<s3::CredentialSource>(
-                                    s3::Credentials{config.access_key_id, config.secret_access_key, ""}));
+                                    s3::Credentials{config.access_key_id, config.secret_access_key.value(), ""}));
   const Context context;
   s3::RequestGroup group = s3::RequestGroup::begin(endpoint, context).value();
   s3::S3Response last;

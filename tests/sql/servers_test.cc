@@ -106,7 +106,7 @@ TEST_P(SqlServers, ReportsLoginErrors) {
   const auto opened = SqlFileSystem::open(wrong);
   EXPECT_EQ(kind(opened), "config");
   EXPECT_NE(opened.error().message.find("no_such_database"), std::string::npos) << opened.error().message;
-  EXPECT_EQ(opened.error().message.find(config_.server.password), std::string::npos);
+  EXPECT_EQ(opened.error().message.find(config_.server.password.value()), std::string::npos);
 }
 
 TEST_P(SqlServers, ExternalWritesGetNewVersions) {

@@ -187,7 +187,7 @@ SqlConfig SqlServer::administrator() const {
   if (kind_ == Database::mariadb) {
     config.server.host = dir_ / "s";
     config.server.user = "root";
-    config.server.password.clear();
+    config.server.password = "";
     config.server.database = "mysql";
   }
   return config;

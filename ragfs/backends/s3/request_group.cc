@@ -317,7 +317,8 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
   }
   const std::string code = response.error ? response.error->code : "";
   // Without an error code, as for a HEAD, the credentials may be at fault. refresh() is told whether that is certain.
-  const bool is_credential_error = code.empty() || code == "InvalidAccessKeyId" || is_token_error(code);
+  const bool is_credential_error =
+      code.empty() || code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" || is_token_error(code);
   if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with, !code.empty(), deadline_)) {
     return false;
   }

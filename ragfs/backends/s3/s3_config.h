@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/secret_file.h"
 #include "ragfs/error.h"
 
 namespace ragfs::s3 {
@@ -32,7 +33,7 @@ struct S3Config {
 
   // Set both keys or neither. Without them, credentials come from the standard AWS sources.
   std::string access_key_id;
-  std::string secret_access_key;
+  Secret secret_access_key;
   std::string session_token;
   std::string profile;  // AWS profile; empty for $AWS_PROFILE or "default"
 

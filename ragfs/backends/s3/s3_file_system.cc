@@ -41,9 +41,9 @@ Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& setting
   if (config.ca_file.empty()) config.ca_file = profile->ca_file;
   const HttpLimits limits{config.connect_timeout_ms, config.ca_file, profile->ca_dir, profile->http_proxy};
   Result<std::unique_ptr<CredentialSource>> credentials =
-      keys_given ? std::make_unique<CredentialSource>(
-                       Credentials{config.access_key_id, config.secret_access_key, config.session_token})
-                 : CredentialSource::open(config.profile, *profile, config.region, limits);
+      keys_given
+          ? std::make_unique<CredentialSource>(config.access_key_id, config.secret_access_key, config.session_token)
+          : CredentialSource::open(config.profile, *profile, config.region, limits);
   if (!credentials) {
     return fail(ErrorCode::config,
                 fmt::format("s3fs: no credentials for bucket {}: {}", config.bucket, credentials.error().message));

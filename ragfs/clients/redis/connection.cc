@@ -25,21 +25,21 @@ Result<RespValue> run_checked(ClientContext& context, Connection& connection, st
 // The first command is sent alone, because a server at its client limit sends one error and closes the connection.
 Result<void> log_in(ClientContext& context, Connection& connection, const Credentials& credentials, Deadline deadline) {
   const std::string user = credentials.username.empty() ? "default" : credentials.username;
-  const std::string command =
-      credentials.password.empty() ? encode_command({"PING"}) : encode_command({"AUTH", user, credentials.password});
+  const std::string password = credentials.password.value();
+  const std::string command = password.empty() ? encode_command({"PING"}) : encode_command({"AUTH", user, password});
   Request request(command, 1, deadline);
   if (auto done = connection.pipeline.run(request); !done) return done;
   const RespValue& reply = request.replies[0];
   if (!reply.is_error()) return {};
   const ReplyError kind = classify(reply.text.view());
   // Without a password, the PING only tests for login errors. Other errors are left to the commands that follow.
-  if (credentials.password.empty() && !is_fatal_login_error(kind)) return {};
+  if (password.empty() && !is_fatal_login_error(kind)) return {};
   if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
     return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
   }
   // Servers before 6.0 and some proxies do not accept a user name.
-  auto done = run_checked(context, connection, encode_command({"AUTH", credentials.password}), deadline);
+  auto done = run_checked(context, connection, encode_command({"AUTH", password}), deadline);
   if (!done) return std::unexpected(done.error());
   return {};
 }
@@ -69,7 +69,8 @@ Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, c
   transport = Transport::connect(endpoint, context.tls, deadline);
   if (!transport) return setup_error(transport.error());
   connection = std::make_shared<Connection>(std::move(*transport));
-  const auto accepted = run_checked(context, *connection, encode_command({"AUTH", credentials.password}), deadline);
+  const std::string password = credentials.password.value();
+  const auto accepted = run_checked(context, *connection, encode_command({"AUTH", password}), deadline);
   if (!accepted) return setup_error(accepted.error());
   return connection;
 }

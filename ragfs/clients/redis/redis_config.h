@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/secret_file.h"
 #include "ragfs/error.h"
 
 namespace ragfs::redis {
@@ -30,7 +31,7 @@ enum class Mode : uint8_t { standalone, sentinel, cluster };
 
 struct Credentials {
   std::string username;  // "" = the default user
-  std::string password;  // "" = no AUTH
+  Secret password;       // empty = no AUTH
 };
 
 struct TlsConfig {

@@ -13,8 +13,11 @@
 #include <climits>
 #include <cstdint>
 #include <cstring>
+#include <functional>
+#include <optional>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/secret_file.h"
 
 namespace ragfs::redis {
 namespace {
@@ -76,10 +79,26 @@ bool set_expected_name(SSL* ssl, const std::string& name) {
   return SSL_set_tlsext_host_name(ssl, name.c_str()) == 1 && SSL_set1_host(ssl, name.c_str()) == 1;
 }
 
+// Returns nothing if a file cannot be read again.
+std::optional<size_t> hash_of_files(const TlsConfig& config) {
+  std::string contents;
+  for (const std::string* file : {&config.ca_file, &config.cert_file, &config.key_file}) {
+    if (file->empty()) continue;
+    if (!can_read_again(*file)) return std::nullopt;
+    contents += read_secret_file(*file).value_or("");
+  }
+  return std::hash<std::string>()(contents);
+}
+
 }  // namespace
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& config) {
   const std::shared_ptr<TlsContext> created = std::unique_ptr<TlsContext>(new TlsContext(config));
+  {
+    const size_t hash = hash_of_files(config).value_or(0);  // before loading, so that no change is missed
+    const MutexLock lock(created->mutex_);
+    created->files_hash_ = hash;
+  }
   const DeferFork defer_fork;  // OpenSSL takes global locks
   created->context_ = SSL_CTX_new(TLS_client_method());
   SSL_CTX* context = created->context_;
@@ -99,7 +118,8 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& co
     if (SSL_CTX_use_certificate_chain_file(context, config.cert_file.c_str()) != 1) {
       return load_error("tls_cert_file", config.cert_file);
     }
-    if (SSL_CTX_use_PrivateKey_file(context, config.key_file.c_str(), SSL_FILETYPE_PEM) != 1) {
+    if (SSL_CTX_use_PrivateKey_file(context, config.key_file.c_str(), SSL_FILETYPE_PEM) != 1 ||
+        SSL_CTX_check_private_key(context) != 1) {
       return load_error("tls_key_file", config.key_file);
     }
   }
@@ -111,6 +131,22 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_endpoints(const RedisC
   return std::shared_ptr<const TlsContext>();
 }
 
+std::shared_ptr<const TlsContext> TlsContext::successor() const {
+  const std::optional<size_t> hash = hash_of_files(config_);
+  {
+    const ForkSafeLock lock(mutex_);
+    if (!hash || *hash == files_hash_) return successor_;
+  }
+  // Loading fails while a certificate has been replaced but its key has not.
+  const auto loaded = create(config_);
+  const ForkSafeLock lock(mutex_);
+  if (loaded) {
+    files_hash_ = *hash;
+    successor_ = *loaded;
+  }
+  return successor_;
+}
+
 TlsContext::~TlsContext() {
   const DeferFork defer_fork;
   SSL_CTX_free(context_);
@@ -118,6 +154,7 @@ TlsContext::~TlsContext() {
 
 Result<std::unique_ptr<TlsStream>> TlsStream::create(std::shared_ptr<const TlsContext> context, int fd,
                                                      const std::string& host) {
+  if (auto successor = context->successor()) context = std::move(successor);
   std::unique_ptr<TlsStream> stream(new TlsStream(std::move(context)));
   ForkSafeLock lock(stream->mutex_);
   SSL* ssl = SSL_new(stream->context_->context_);

@@ -3,7 +3,8 @@
 // TlsContext holds the trusted CAs and the client certificate, and is shared by all connections. TlsStream holds the
 // state of one connection. Its methods never block; they report which socket event to wait for. The server's
 // certificate and host name are verified unless `skip_verify` is set.
-// Thread-safety: TlsContext is immutable. One thread may read a TlsStream while another writes to it.
+// A new stream uses the current contents of the files, or the last usable ones, so certificates can be rotated.
+// Thread-safety: a TlsContext may be shared. One thread may read a TlsStream while another writes to it.
 #pragma once
 
 #include <openssl/types.h>
@@ -32,8 +33,14 @@ class TlsContext {
  private:
   friend class TlsStream;
   explicit TlsContext(TlsConfig config) : config_(std::move(config)) {}
+  // Returns the context for the current contents of the files, or nullptr if this one should be used.
+  std::shared_ptr<const TlsContext> successor() const;
+
   const TlsConfig config_;
   SSL_CTX* context_ = nullptr;
+  mutable Mutex mutex_;
+  mutable size_t files_hash_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the files that were last loaded
+  mutable std::shared_ptr<const TlsContext> successor_ RAGFS_GUARDED_BY(mutex_);
 };
 
 class TlsStream {

@@ -29,6 +29,16 @@ CredentialSource::CredentialSource(Credentials given)
     : state_{std::make_shared<const Credentials>(std::move(given))},
       fork_guard_([this] { abandon(&mutex_, &renewed_, &renewing_); }) {}
 
+CredentialSource::CredentialSource(const std::string& key_id, const Secret& secret_key,
+                                   const std::string& session_token)
+    : CredentialSource(Credentials{key_id, secret_key.value(), session_token}) {
+  if (!secret_key.follows_file()) return;
+  reads_secret_file_ = true;
+  fetch_ = [=](Deadline) -> Result<ExpiringCredentials> {
+    return ExpiringCredentials{Credentials{key_id, secret_key.value(), session_token}};
+  };
+}
+
 Result<std::unique_ptr<CredentialSource>> CredentialSource::open(const std::string& profile_name,
                                                                  const AwsProfile& profile, const std::string& region,
                                                                  const HttpLimits& limits) {
@@ -138,7 +148,8 @@ bool CredentialSource::refresh(const Credentials& rejected, bool is_certain, Dea
     }
     if (*state_.credentials != rejected) return true;
     const int64_t interval_ns = is_certain ? kMinRenewIntervalNs : kUncertainRefreshIntervalNs;
-    if (std::abs(now_ns - refreshed_ns_) < interval_ns) return false;  // the wall clock may have been set back
+    // The wall clock may have been set back.
+    if (!reads_secret_file_ && std::abs(now_ns - refreshed_ns_) < interval_ns) return false;
     refreshed_ns_ = now_ns;
     renewing_ = true;
   }

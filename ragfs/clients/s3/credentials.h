@@ -13,6 +13,7 @@
 #include <string>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/secret_file.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/s3/credential_fetch.h"
 #include "ragfs/error.h"
@@ -23,6 +24,8 @@ class CredentialSource {
  public:
   // Credentials that never change.
   explicit CredentialSource(Credentials given);
+  // If `secret_key` follows a file, refresh() reads it again.
+  CredentialSource(const std::string& key_id, const Secret& secret_key, const std::string& session_token);
   // Obtains the first credentials from `profile.origin`, such as static keys, STS or the instance metadata service.
   // `profile` is the result of reading `profile_name`. `region` selects the STS endpoint if the profile has none.
   // Errors: config, saying how to provide credentials.
@@ -34,7 +37,7 @@ class CredentialSource {
   Result<std::shared_ptr<const Credentials>> current(Deadline deadline);
   // Renews the credentials after the store has rejected `rejected`. Returns true if the current ones are different.
   // `is_certain` is false if the response gave no reason, so the request may only have lacked a permission.
-  // These renewals are rate-limited, and more strictly if `is_certain` is false.
+  // Unless they only read a secret file, these renewals are rate-limited, more strictly if `is_certain` is false.
   bool refresh(const Credentials& rejected, bool is_certain, Deadline deadline);
 
  private:
@@ -50,7 +53,8 @@ class CredentialSource {
   void renew(Deadline deadline);
   static void update(State& state, Result<ExpiringCredentials> fetched);
 
-  std::function<Result<ExpiringCredentials>(Deadline)> fetch_;  // empty for fixed credentials; set once by open()
+  std::function<Result<ExpiringCredentials>(Deadline)> fetch_;  // empty for fixed credentials; set only once
+  bool reads_secret_file_ = false;
   Mutex mutex_;
   CondVar renewed_;
   bool renewing_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -44,6 +44,7 @@ void set_trust_and_proxy(CURL* easy, const HttpLimits& limits, const HttpRequest
   if (!limits.ca_file.empty()) {
     curl_easy_setopt(easy, CURLOPT_CAINFO, limits.ca_file.c_str());
     curl_easy_setopt(easy, CURLOPT_PROXY_CAINFO, limits.ca_file.c_str());
+    curl_easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 1L);  // seconds; the default would ignore a new file for a day
   }
   if (!limits.ca_dir.empty()) {
     curl_easy_setopt(easy, CURLOPT_CAPATH, limits.ca_dir.c_str());

@@ -140,9 +140,10 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
   mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &use_tls);
   mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
   if (use_tls != 0 && !address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
+  const std::string password = address.password.value();
   // CLIENT_FOUND_ROWS makes an UPDATE count the matched rows, even if unchanged, as SQLite and PostgreSQL do.
-  if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
-                         address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
+  if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(), password.c_str(),
+                         address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,
                          CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS) == nullptr) {
     if (timed_out_) return fail(ErrorCode::timeout, fmt::format("{}: timed out while connecting", name_));

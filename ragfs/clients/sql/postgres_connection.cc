@@ -114,11 +114,12 @@ const char* tls_mode(const std::string& tls) {
 
 Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress& address, Deadline deadline) {
   const std::string port = address.port == 0 ? "" : fmt::format("{}", address.port);
+  const std::string password = address.password.value();
   const std::array<std::pair<const char*, const char*>, 12> settings = {{
       {"host", address.host.c_str()},
       {"port", port.c_str()},
       {"user", address.user.c_str()},
-      {"password", address.password.c_str()},
+      {"password", password.c_str()},
       {"dbname", address.database.c_str()},
       {"sslmode", tls_mode(address.tls)},
       {"sslrootcert", address.ca_file.empty() ? nullptr : address.ca_file.c_str()},

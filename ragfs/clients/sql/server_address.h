@@ -6,13 +6,15 @@
 #include <string>
 #include <string_view>
 
+#include "ragfs/base/secret_file.h"
+
 namespace ragfs::sql {
 
 struct ServerAddress {
   std::string host = "127.0.0.1";  // host name, IP address, or path of the server's Unix socket or its directory
   int64_t port = 0;                // 0 = the default port
   std::string user;
-  std::string password;
+  Secret password;
   std::string database;
   std::string tls = "prefer";          // off, prefer, require, or verify (checks the certificate and host name)
   std::string ca_file;                 // for verify; "" = the system's CA certificates

@@ -71,7 +71,7 @@ DirectChannel::~DirectChannel() { (void)close(Deadline::in_ms(0)); }
 void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
   int64_t pause_ms = shared->config.first_pause_ms;
   while (true) {
-    auto opened = Plugin::open(shared->config.plugin, shared->config.options);
+    auto opened = Plugin::open(shared->config.plugin, shared->config.current_options());
     const MutexLock lock(shared->mutex);
     ++shared->starts;
     if (opened) {

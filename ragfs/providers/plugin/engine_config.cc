@@ -18,6 +18,14 @@ Result<void> in_range(std::string_view field, int64_t value, int64_t min_value, 
 
 }  // namespace
 
+std::vector<std::string> EngineConfig::current_options() const {
+  std::vector<std::string> all = options;
+  for (const auto& secret : secrets) {
+    if (!secret.second.empty()) all.push_back(secret.first + "=" + secret.second.value());
+  }
+  return all;
+}
+
 Result<void> EngineConfig::validate() const {
   if (in_process ? plugin.empty() : command.empty()) {
     return fail(ErrorCode::config, fmt::format("{}: is missing", in_process ? "plugin" : "command"));

@@ -7,8 +7,10 @@
 #include <functional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
+#include "ragfs/base/secret_file.h"
 #include "ragfs/error.h"
 
 namespace ragfs::engine {
@@ -55,6 +57,11 @@ struct EngineConfig {
   OffloadDiskConfig disk;
   // Must own everything that it uses: a thread that was blocked on the disk may call it after the provider is gone.
   std::function<void(std::string_view)> log;
+  // More options, as (name, value). A host is restarted when one of them changes.
+  std::vector<std::pair<std::string, Secret>> secrets;
+
+  // Returns `options` and the current values of `secrets`, as "name=value".
+  std::vector<std::string> current_options() const;
 
   // Errors: config, with the field, its value and the valid range.
   Result<void> validate() const;

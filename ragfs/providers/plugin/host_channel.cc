@@ -217,7 +217,9 @@ bool HostChannel::run_host() {
     ++starts_begun_;
     restart_requested_ = false;
   }
+  const std::vector<std::string> options = config_.current_options();
   EngineConfig config = config_;
+  config.options = options;
   if (start_options_) std::ranges::move(start_options_(), std::back_inserter(config.options));
   stats_.add(Event::host_starts);
   const auto ended = [this] {
@@ -265,7 +267,7 @@ bool HostChannel::run_host() {
   if (closing) {
     (void)(*started)->end(Deadline::in_ms(0));  // close() ran before the session was published
   } else {
-    monitor(**started);
+    monitor(**started, options);
   }
   return true;
 }
@@ -292,7 +294,7 @@ Result<void> HostChannel::check_abilities(const HostSession& session) {
 // A ping is sent every kPingMs, with at most one pending. Even without other requests, an unanswered ping reveals a
 // hung host, and a reply reveals a new incarnation of the engine. The loop never waits for the host, so it keeps
 // checking for hangs, close() and restart().
-void HostChannel::monitor(HostSession& session) {
+void HostChannel::monitor(HostSession& session, const std::vector<std::string>& options) {
   int64_t ping_at_ns = 0;
   std::shared_ptr<HostSession::Request> ping;
   bool closing = false;
@@ -309,6 +311,11 @@ void HostChannel::monitor(HostSession& session) {
       ping.reset();
     }
     if (ping == nullptr && now_ns >= ping_at_ns) {
+      if (config_.current_options() != options) {
+        log(fmt::format("{}: a secret file has changed; restarting the engine host to use it", config_.name));
+        restarting = true;
+        break;
+      }
       // The expired deadlines only keep send() from blocking. The host ignores the timeout of a ping.
       if (auto request = session.send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(0))) ping = *std::move(request);
       ping_at_ns = now_ns + kPingMs * kNsPerMs;

@@ -44,7 +44,8 @@ class HostChannel final : public Channel {
   void supervise();
   // Starts one host and monitors it until it exits or the channel closes. Returns false if it did not start.
   bool run_host();
-  void monitor(HostSession& session);
+  // `options` are the EngineConfig::current_options() with which the host was started.
+  void monitor(HostSession& session, const std::vector<std::string>& options);
   // The cache reads the engine's features and limits (Abilities) only once, so a later host must still provide them.
   // Errors: config if it does not.
   Result<void> check_abilities(const HostSession& session);
