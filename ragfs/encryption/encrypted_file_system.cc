@@ -71,11 +71,10 @@ Context bypassing_cache(const Context& ctx) {
 
 // Protects the guard file. Without it, the storage could be mounted and written without encryption. With other
 // contents, the storage could not be mounted at all.
-// Writes to the file need no check: they store sealed content, and check_storage() accepts any that it can decrypt.
 Result<void> check_not_guard(PathView path) {
   if (path.text() != guard_path().text()) return {};
   return fail(ErrorCode::invalid_operation,
-              fmt::format("{} marks the storage as encrypted and cannot be removed or replaced", path.text()));
+              fmt::format("{} marks the storage as encrypted and cannot be changed or removed", path.text()));
 }
 
 Result<void> check_not_guard(PathView from, PathView to) {
@@ -123,7 +122,11 @@ Result<void> check_unencrypted(FileSystem& backend, GuardState state) {
 
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
                                          KeyRule rule)
-    : FileSystemWrapper(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
+    : FileSystemWrapper(std::move(inner)),
+      keys_(std::move(keys)),
+      record_(*inner_, *keys_, guard_path()),
+      rule_(rule),
+      traits_(inner_->traits()) {
   traits_.ripgrep_semantics = false;  // as upstream: without a filter, grep() here searches every file
   traits_.reads_whole = true;         // a range read decrypts the whole file
 }
@@ -136,8 +139,8 @@ Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shar
   return fs;
 }
 
-// An existing guard file must be sealed with this root key. If there is none, up to kMaxProbedFiles files are checked
-// for plaintext, and the guard file is then created.
+// The ring must have the root keys of an existing guard file. If there is no such file, up to kMaxProbedFiles files are
+// checked for plaintext, and the guard file is then created.
 Result<void> EncryptedFileSystem::check_storage() {
   const Context ctx;
   const Result<Bytes> guard = inner_->read(ctx, guard_path(), 0, 0);
@@ -145,8 +148,9 @@ Result<void> EncryptedFileSystem::check_storage() {
     if (!is_sealed(guard->view())) {
       return storage_mismatch(*inner_, "it was previously mounted without encryption and contains unencrypted files");
     }
-    if (unseal(ctx, guard_path(), *guard)) return {};
-    return storage_mismatch(*inner_, "its files are encrypted with another root key");
+    if (const auto known = record_.check(guard->view()); !known)
+      return storage_mismatch(*inner_, known.error().message);
+    return {};
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
   int probes_left = kMaxProbedFiles;
@@ -166,12 +170,7 @@ Result<void> EncryptedFileSystem::check_storage() {
   if (!plaintext_path.empty()) {
     return storage_mismatch(*inner_, fmt::format("it contains unencrypted files, such as {}", plaintext_path));
   }
-  const Result<std::string> empty = keys_->seal(kSystemAccount, "");
-  if (!empty) return std::unexpected(empty.error());
-  auto guard_written = inner_->write(ctx, guard_path(), *empty, 0, WriteFlag::create_new);
-  if (!guard_written && guard_written.error().code != ErrorCode::already_exists) {
-    return std::unexpected(guard_written.error());
-  }
+  if (const auto key = record_.sealing_key(ctx.deadline); !key) return std::unexpected(key.error());
   return {};
 }
 
@@ -204,8 +203,11 @@ bool EncryptedFileSystem::uses_same_key(PathView a, PathView b) const {
   return !is_internal_name(a.name()) && !is_internal_name(b.name()) && account_of(a) == account_of(b);
 }
 
-Result<std::string> EncryptedFileSystem::seal(PathView path, std::string_view content) const {
-  return keys_->seal(account_of(path), content);
+Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path, std::string_view content) {
+  if (auto allowed = check_not_guard(path); !allowed) return std::unexpected(std::move(allowed.error()));
+  const Result<RootKeyId> key = record_.sealing_key(ctx.deadline);
+  if (!key) return std::unexpected(key.error());
+  return keys_->seal(account_of(path), content, *key);
 }
 
 Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored) const {
@@ -229,7 +231,7 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
     const Result<std::optional<std::string>> next = transform(content->view());
     if (!next) return std::unexpected(next.error());
     if (!*next) return false;
-    const Result<std::string> sealed = seal(path, **next);
+    const Result<std::string> sealed = seal(ctx, path, **next);
     if (!sealed) return std::unexpected(sealed.error());
     Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed);
     if (replaced && *replaced) return true;
@@ -304,7 +306,7 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   if (is_internal_name(path.name())) return inner_->write(ctx, path, data, offset, flag);
   // `none` (a write at `offset`) and `append` change part of an existing file. All other flags write the whole file.
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
-    const Result<std::string> sealed = seal(path, data);
+    const Result<std::string> sealed = seal(ctx, path, data);
     if (!sealed) return std::unexpected(sealed.error());
     return plaintext_write_result(inner_->write(ctx, path, *sealed, offset, flag), data.size());
   }
@@ -427,7 +429,7 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
   sealed.reserve(items.size());  // `stored` points into its strings
   for (WriteItem& item : stored) {
     if (is_internal_name(item.path.name())) continue;
-    Result<std::string> ciphertext = seal(item.path, item.data);
+    Result<std::string> ciphertext = seal(ctx, item.path, item.data);
     if (!ciphertext) return {items.size(), Result<WriteResult>(std::unexpected(std::move(ciphertext.error())))};
     item.data = sealed.emplace_back(std::move(*ciphertext));
   }

@@ -16,6 +16,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/encryption/key_record.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/fs/file_system_wrapper.h"
 
@@ -96,7 +97,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   std::string_view account_of(PathView path) const;
   // Whether both files are encrypted, with the same key. Files with an internal name are not encrypted.
   bool uses_same_key(PathView a, PathView b) const;
-  Result<std::string> seal(PathView path, std::string_view content) const;
+  Result<std::string> seal(const Context& ctx, PathView path, std::string_view content);
   Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored) const;
   // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
   // file unchanged. Errors: would_block after too many attempts.
@@ -105,6 +106,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   Result<void> move_by_rewriting(const Context& ctx, PathView from, PathView to);
 
   const std::shared_ptr<const KeyRing> keys_;
+  KeyRecord record_;
   const KeyRule rule_;
   FileSystemTraits traits_;
 };

@@ -104,6 +104,7 @@ TEST_F(EncryptedTenants, RejectsRemovingOrReplacingTheGuardFile) {
     EXPECT_EQ(kind(rejected), "invalid_operation");
   }
   EXPECT_EQ(kind(fs->copy(ctx, P("/single"), guard)), "invalid_operation");
+  EXPECT_EQ(kind(fs->write(ctx, guard, "x", 0, WriteFlag::create)), "invalid_operation");
   EXPECT_EQ(kind(fs->compare_and_remove(ctx, guard, "")), "invalid_operation");
   EXPECT_EQ(stored(guard.text()), before);
 }
