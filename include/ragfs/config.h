@@ -301,6 +301,7 @@ struct PathLockConfig {
 struct LogConfig {
   std::string level = "info";
   std::string file;                  // "" = standard error
+  std::string format = "text";       // text, json; also of the server's access log
   int64_t slow_operation_ms = 1000;  // log backend calls that take this long; 0 = off
 };
 
@@ -313,7 +314,7 @@ struct ServerConfig {
   std::string tokens_file;
   std::string tls_certificate_file;  // PEM, with the chain; "" = no TLS
   std::string tls_key_file;
-  std::string access_log;           // JSON lines; "" = none, "-" = standard error
+  std::string access_log;           // "" = none, "-" = standard error
   bool allow_local_mounts = false;  // POST /mount may expose any storage that this machine can reach
   int64_t io_threads = 0;           // 0 = one per CPU, at most 8
   int64_t worker_threads = 16;

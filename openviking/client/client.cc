@@ -46,7 +46,8 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   Config config = options.config;
   config.mounts.clear();
   config.pathlock = options.pathlock;
-  auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr);
+  auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr,
+                                   module_log());
   if (!instance) return provider_init_error(instance.error().text());
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
   if (const std::optional<S3Section>& s3 = client->options_.git.s3) {

@@ -85,7 +85,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
 
 ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   std::vector<std::string> warnings;
-  if (auto started = instance_.start_cache(mount, configured_log(), warnings); !started) {
+  if (auto started = instance_.start_cache(mount, warnings); !started) {
     return provider_init_error(started.error().text());
   }
   for (const std::string& warning : warnings) warn(warning);

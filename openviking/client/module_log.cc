@@ -8,23 +8,31 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::openviking {
 namespace {
 
-constexpr std::array<std::pair<std::string_view, LogLevel>, 8> kLevels = {{{"TRACE", LogLevel::debug},
-                                                                           {"DEBUG", LogLevel::debug},
-                                                                           {"INFO", LogLevel::info},
-                                                                           {"WARN", LogLevel::warn},
-                                                                           {"WARNING", LogLevel::warn},
-                                                                           {"ERROR", LogLevel::error},
-                                                                           {"CRITICAL", LogLevel::error},
-                                                                           {"OFF", LogLevel::off}}};
+constexpr std::string_view kProgram = "ragfs_python";
+constexpr std::array<std::pair<std::string_view, std::string_view>, 8> kLevels = {{{"TRACE", "debug"},
+                                                                                   {"DEBUG", "debug"},
+                                                                                   {"INFO", "info"},
+                                                                                   {"WARN", "warn"},
+                                                                                   {"WARNING", "warn"},
+                                                                                   {"ERROR", "error"},
+                                                                                   {"CRITICAL", "error"},
+                                                                                   {"OFF", "off"}}};
 
-// The log is never freed, because threads may write to it until the process exits. An atomic is used because fork()
-// could leave a mutex locked.
-std::atomic<const std::shared_ptr<Log>*>& process_log() {
-  static std::atomic<const std::shared_ptr<Log>*> log{nullptr};
-  return log;
+struct ProcessLog {
+  std::shared_ptr<Log> log = Log::open(LogConfig(), kProgram).value();  // opening standard error cannot fail
+  std::atomic<bool> is_configured{false};
+};
+
+// The log is never freed, because threads may write to it until the process exits.
+ProcessLog& process_log() {
+  const DeferFork defer_fork;  // the initialization of a static variable takes a lock
+  static ProcessLog* const state = std::make_unique<ProcessLog>().release();
+  return *state;
 }
 
 // The error messages in this file mention "Rust tracing" for compatibility with upstream RAGFS.
@@ -35,7 +43,7 @@ std::unexpected<ClientError> log_open_error(const Error& error) {
 }  // namespace
 
 ClientResult<void> configure_log(const LogConfig& config) {
-  if (process_log().load() != nullptr) return {};
+  if (process_log().is_configured) return {};
   std::string name = config.level;
   std::ranges::transform(name, name.begin(),
                          [](char c) { return static_cast<char>(c >= 'a' && c <= 'z' ? c - 'a' + 'A' : c); });
@@ -43,31 +51,20 @@ ClientResult<void> configure_log(const LogConfig& config) {
   if (level == kLevels.end()) return fail_with("RuntimeError", "unsupported Rust tracing level: " + name);
   std::error_code ignored;  // Log::open() reports the error
   std::filesystem::create_directories(std::filesystem::path(config.file).parent_path(), ignored);
-  auto opened = Log::open(config.file, level->second);
+  LogConfig translated = config;
+  translated.level = level->second;
+  const auto opened = Log::open(translated, kProgram);
   if (!opened) return log_open_error(opened.error());
-  auto log = std::make_unique<const std::shared_ptr<Log>>(*std::move(opened));
-  const std::shared_ptr<Log>* none = nullptr;
-  if (process_log().compare_exchange_strong(none, log.get())) (void)log.release();
+  if (!process_log().is_configured.exchange(true)) module_log()->adopt(**opened);
   return {};
 }
 
-std::shared_ptr<Log> configured_log() {
-  const std::shared_ptr<Log>* const log = process_log().load();
-  return log == nullptr ? nullptr : *log;
-}
+const std::shared_ptr<Log>& module_log() { return process_log().log; }
 
-void warn(std::string_view line) {
-  if (const auto log = configured_log()) {
-    log->write(LogLevel::warn, line);
-  } else {
-    warn_on_stderr("ragfs_python", line);
-  }
-}
+void warn(std::string_view line) { module_log()->write(LogLevel::warn, line); }
 
 ClientResult<void> reopen_log() {
-  const auto log = configured_log();
-  if (log == nullptr) return {};
-  if (auto opened = log->reopen(); !opened) return log_open_error(opened.error());
+  if (auto opened = module_log()->reopen(); !opened) return log_open_error(opened.error());
   return {};
 }
 

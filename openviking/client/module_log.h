@@ -16,8 +16,8 @@ namespace ragfs::openviking {
 // Opens the log unless one is already configured. `config.level` is a Python or RAGFS level name, case-insensitive.
 // Errors: RuntimeError.
 ClientResult<void> configure_log(const LogConfig& config);
-// Returns nullptr if no log is configured.
-std::shared_ptr<Log> configured_log();
+// Returns the log. Its holders follow a later configure_log().
+const std::shared_ptr<Log>& module_log();
 void warn(std::string_view line);
 // Reopens the log file after rotation. Errors: RuntimeError; the old file then stays in use.
 ClientResult<void> reopen_log();

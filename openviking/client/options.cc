@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "openviking/client/ignored_options.h"
+#include "openviking/client/module_log.h"
 #include "ragfs/base/features.h"
 #include "ragfs/config/ov_conf.h"
 #include "ragfs/config/overlay.h"
@@ -250,7 +251,7 @@ ClientResult<void> parse_encryption(const Json& section, Options& options) {
 // requests encryption.
 ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& options) {
   if (options.keys != nullptr) return {};
-  auto keys = open_keys(encryption);
+  auto keys = open_keys(encryption, module_log());
   if (!keys) return bad_config("Invalid encryption config: " + keys.error().message);
   options.keys = std::move(*keys);
   return {};
@@ -391,10 +392,13 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   }
   options.cache_enabled = file_config->cache.enabled;
   const bool sets_level = sets_key("log.level");
+  const bool sets_format = sets_key("log.format");
   options.config = std::move(*file_config);
   // If the YAML file sets log.file, its log section replaces OpenViking's, including the level. If it sets only
-  // log.level, OpenViking's destination is kept.
-  if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
+  // log.level or log.format, OpenViking's destination is kept.
+  const bool sets_log = sets_level || sets_format;
+  if (!options.config.log.file.empty() || (sets_log && !options.log)) options.log = options.config.log;
+  if (sets_format) options.log->format = options.config.log.format;
   if (sets_level) options.log->level = options.config.log.level;
   if (options.keys != nullptr && options.config.encryption.given()) {
     options.warnings.push_back(options.config.place("storage.agfs.encryption") +

@@ -31,7 +31,7 @@ class LogTest : public testing::Test {
 
 TEST_F(LogTest, FiltersEscapesAndAppendsToAPrivateFile) {
   {
-    const auto log = Log::open(file(), LogLevel::warn).value();
+    const auto log = Log::open({.level = "warn", .file = file()}).value();
     log->write(LogLevel::info, "not this");
     log->write(LogLevel::warn, "action=one");
     log->write(LogLevel::error, "action=two path=/a\nforged \x1b[31m");
@@ -43,18 +43,18 @@ TEST_F(LogTest, FiltersEscapesAndAppendsToAPrivateFile) {
   ASSERT_EQ(::stat(file().c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0600U);
   // Opening an existing file appends to it.
-  Log::open(file(), LogLevel::warn).value()->write(LogLevel::warn, "action=three");
+  Log::open({.level = "warn", .file = file()}).value()->write(LogLevel::warn, "action=three");
   EXPECT_NE(text().find("action=one"), std::string::npos);
   EXPECT_NE(text().find("action=three"), std::string::npos);
 }
 
-TEST_F(LogTest, LinesStartWithTheTimeInUtcOrWithTheProgram) {
-  Log::open(file(), LogLevel::info).value()->write(LogLevel::info, "100% {}");
+TEST_F(LogTest, LinesStartWithTheTimeInUtcAndTheLevel) {
+  Log::open({.level = "info", .file = file()}).value()->write(LogLevel::info, "100% {}");
   EXPECT_TRUE(std::regex_match(text(), std::regex(R"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z info 100% \{\}\n)")))
       << text();
   testing::internal::CaptureStderr();
   warn_on_stderr("program", "a\nb");
-  EXPECT_EQ(testing::internal::GetCapturedStderr(), "program: a\\x0ab\n");
+  EXPECT_TRUE(testing::internal::GetCapturedStderr().ends_with("Z warn program: a\\x0ab\n"));
 }
 
 TEST_F(LogTest, BufferedWriterDropsLinesAboveItsLimit) {
@@ -70,12 +70,12 @@ TEST_F(LogTest, BufferedWriterDropsLinesAboveItsLimit) {
 }
 
 TEST_F(LogTest, OffWritesNothing) {
-  Log::open(file(), LogLevel::off).value()->write(LogLevel::error, "x");
+  Log::open({.level = "off", .file = file()}).value()->write(LogLevel::error, "x");
   EXPECT_EQ(text(), "");
 }
 
 TEST_F(LogTest, RateLimitsAFloodOfLines) {
-  const auto log = Log::open(file(), log_level_of("info")).value();
+  const auto log = Log::open({.level = "info", .file = file()}).value();
   for (int i = 0; i < 1'000; ++i) log->write_rate_limited(LogLevel::warn, "flood");
   const std::string all = text();
   const auto lines = std::count(all.begin(), all.end(), '\n');
@@ -84,7 +84,7 @@ TEST_F(LogTest, RateLimitsAFloodOfLines) {
 }
 
 TEST_F(LogTest, LinesBelowTheLevelDoNotCountAgainstTheRateLimit) {
-  const auto log = Log::open(file(), LogLevel::warn).value();
+  const auto log = Log::open({.level = "warn", .file = file()}).value();
   for (int i = 0; i < 1'000; ++i) log->write_rate_limited(LogLevel::info, "hidden");
   log->write_rate_limited(LogLevel::warn, "shown");
   EXPECT_NE(text().find("shown"), std::string::npos);
@@ -92,17 +92,19 @@ TEST_F(LogTest, LinesBelowTheLevelDoNotCountAgainstTheRateLimit) {
 }
 
 TEST_F(LogTest, ReopenCreatesANewFileAfterRotation) {
-  const auto log = Log::open(file(), LogLevel::info).value();
+  const auto log = Log::open({.level = "info", .file = file()}).value();
   log->write(LogLevel::info, "before");
   ASSERT_EQ(::rename(file().c_str(), (file() + ".1").c_str()), 0);
   ASSERT_TRUE(log->reopen());
   log->write(LogLevel::info, "after");
   EXPECT_EQ(text().find("before"), std::string::npos);
   EXPECT_NE(text().find("info after\n"), std::string::npos) << text();
-  EXPECT_TRUE(Log::open("", LogLevel::info).value()->reopen()) << "reopening standard error does nothing";
+  EXPECT_TRUE(Log::open({.level = "info", .file = ""}).value()->reopen()) << "reopening standard error does nothing";
 }
 
-TEST_F(LogTest, AFileThatCannotBeOpenedIsAnError) { EXPECT_FALSE(Log::open(root_ + "/none/x.log", LogLevel::info)); }
+TEST_F(LogTest, AFileThatCannotBeOpenedIsAnError) {
+  EXPECT_FALSE(Log::open({.level = "info", .file = root_ + "/none/x.log"}));
+}
 
 }  // namespace
 }  // namespace ragfs

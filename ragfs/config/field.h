@@ -49,6 +49,7 @@ struct Field {
   bool command = false;     // an executable; a name without a slash is left for a $PATH lookup
   bool host_path = false;   // a local path: expands "~/"; relative to the configuration file's directory
   bool tree_paths = false;  // RAGFS paths, which must begin with '/'
+  bool reloadable = false;  // `ragfs serve` applies a change on SIGHUP
 
   // Type-erased accessors. The first argument, called `owner`, points to the struct that contains the field.
   std::function<void*(void*)> address;                      // all kinds but section_list: the address of the member
@@ -71,6 +72,7 @@ struct Field {
   Field&& not_empty() && { return non_empty = true, std::move(*this); }
   Field&& is_host_path() && { return host_path = true, std::move(*this); }
   Field&& is_command() && { return command = host_path = true, std::move(*this); }
+  Field&& is_reloadable() && { return reloadable = true, std::move(*this); }
   Field&& are_tree_paths() && { return tree_paths = true, std::move(*this); }
 };
 

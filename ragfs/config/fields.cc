@@ -413,6 +413,9 @@ const Section& log_fields() {
               .help("Minimum severity of logged messages.")
               .one_of({"debug", "info", "warn", "error", "off"}),
           field("file", &LogConfig::file).help("Log file; empty: standard error.").is_host_path(),
+          field("format", &LogConfig::format)
+              .help("Format of the lines in this log and in the server's access log.")
+              .one_of({"text", "json"}),
           field("slow_operation_ms", &LogConfig::slow_operation_ms)
               .help("Log backend calls that take at least this long, at most 20 per second; 0: disabled.")
               .range(0, kDayMs, "ms"),

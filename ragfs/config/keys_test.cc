@@ -165,6 +165,7 @@ const std::vector<Row>& rows() {
       {lock + "lock_timeout_secs", "2", "2", ".inf", ".inf is not allowed", ""},
       {"log.level", "debug", "debug", "loud", "one of debug, info, warn, error, off", ""},
       {"log.file", "/var/log/x", "\"/var/log/x\"", "[]", "a list is not allowed", ""},
+      {"log.format", "json", "json", "xml", "one of text, json", ""},
       {"log.slow_operation_ms", "100", "100", "-1", "an integer from 0 to 86400000 (ms)", ""},
       {server + "address", "\"[::1]:0\"", "\"[::1]:0\"", "\"localhost\"", "HOST:PORT is expected", ""},
       {server + "insecure", "true", "true", "1", "true or false", ""},

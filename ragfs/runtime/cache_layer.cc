@@ -139,13 +139,6 @@ CacheLayer::~CacheLayer() {
 Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const std::vector<OpenedMount>& mounts,
                                                      std::vector<std::string>& warnings, std::shared_ptr<Log> log) {
   auto layer = std::unique_ptr<CacheLayer>(new CacheLayer(config));
-  if (log == nullptr) {
-    auto opened = Log::open(config.log.file, log_level_of(config.log.level));
-    if (!opened) {
-      return fail(ErrorCode::config, fmt::format("{}: {}", config.place("log.file"), opened.error().text()));
-    }
-    log = *std::move(opened);
-  }
   layer->log_ = std::move(log);
   std::vector<BackendUse> uses;
   for (const OpenedMount& mount : mounts) uses.push_back(describe_backend(mount));

@@ -90,14 +90,13 @@ struct OpenedMount {
 class CacheLayer {
  public:
   // The layer is needed even if `config` disables the cache, because mutations must be visible to the caches of other
-  // instances and processes. `log`, if given, replaces the configured log.
+  // instances and processes. `log` must not be nullptr.
   // `mounts` are the mounts at start-up; the caller must still wrap() each one. A new ProcessCache needs them first,
   // because it may claim the epoch only after it has taken the writer locks of the cached backends.
   // Errors: config, for a provider that is unknown or not in this build; in strict mode, those of the provider. In
   // bypass mode, a provider that fails to start only adds to `warnings`.
   static Result<std::unique_ptr<CacheLayer>> open(const Config& config, const std::vector<OpenedMount>& mounts,
-                                                  std::vector<std::string>& warnings,
-                                                  std::shared_ptr<Log> log = nullptr);
+                                                  std::vector<std::string>& warnings, std::shared_ptr<Log> log);
   ~CacheLayer();
   CacheLayer(const CacheLayer&) = delete;
   CacheLayer& operator=(const CacheLayer&) = delete;

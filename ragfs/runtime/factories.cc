@@ -132,29 +132,20 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
   return EmbeddedProvider::create(config);
 }
 
-// Returns the first secret that is configured: `given`, the environment variable `env`, or the content of `file`
-// without trailing newlines. Returns "" if there is none. `field` is the configuration key, for error messages.
-Result<std::string> read_secret(std::string_view field, const std::string& env, const std::string& file,
-                                const std::string& given = {}) {
-  if (!given.empty()) return given;
+// Returns the first secret that is configured: `given`, the environment variable `env`, or `file`. The result is empty
+// if there is none. `field` is the configuration key, for error messages.
+Result<Secret> read_secret(std::string_view field, const std::string& env, const std::string& file,
+                           const std::string& given = {}) {
+  if (!given.empty()) return Secret(given);
   if (!env.empty()) {
     const char* value = std::getenv(env.c_str());
-    if (value != nullptr && *value != '\0') return std::string(value);
+    if (value != nullptr && *value != '\0') return Secret(value);
     return fail(ErrorCode::config, fmt::format("{}_env: the environment variable {} is not set or empty", field, env));
   }
-  if (file.empty()) return std::string();
-  const auto unusable = [&](std::string_view reason) {
-    return fail(ErrorCode::config, fmt::format("{}_file: {}", field, reason));
-  };
-  auto text = read_secret_file(file);
-  if (!text) return unusable(text.error().message);
-  while (text->ends_with('\n') || text->ends_with('\r')) text->pop_back();
-  if (text->empty()) return unusable(file + " is empty");
-  // A second line would be sent to the server as part of the secret, and C libraries would stop at a NUL.
-  if (text->find_first_of(std::string_view("\0\r\n", 3)) != std::string::npos) {
-    return unusable(file + " must hold only the secret, as one line of text");
-  }
-  return text;
+  if (file.empty()) return Secret();
+  Result<Secret> secret = Secret::from_file(file);
+  if (!secret) return fail(ErrorCode::config, fmt::format("{}_file: {}", field, secret.error().message));
+  return secret;
 }
 
 Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
@@ -177,7 +168,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
     config.ca_file = section.ca_file;
     config.access_key_id = section.access_key_id;
     config.secret_access_key = *std::move(secret_key);
-    config.session_token = *std::move(token);
+    config.session_token = token->value();
     config.profile = section.profile;
     config.encoded_chars = section.normalize_encoding_chars;
     config.markers = *markers;
@@ -449,19 +440,28 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
   return locks;
 }
 
-Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {
+Result<std::shared_ptr<Log>> open_log(const Config& config) {
+  auto log = Log::open(config.log);
+  if (!log) return fail(ErrorCode::config, fmt::format("{}: {}", config.place("log.file"), log.error().text()));
+  return log;
+}
+
+Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption, std::shared_ptr<Log> log) {
   if (!encryption.given()) return std::shared_ptr<const KeyRing>();
   if (!encryption.key_service.empty()) {
     return fail(ErrorCode::config, fmt::format("encryption.provider: only OpenViking can fetch the root key from {}, "
                                                "so the ragfs command cannot open these files",
                                                encryption.key_service));
   }
-  constexpr const char* kField = "encryption.root_key";
-  const auto text = read_secret(kField, encryption.root_key_env, encryption.root_key_file);
+  const bool is_file = encryption.root_key_env.empty();
+  const Result<Secret> text = read_secret("encryption.root_key", encryption.root_key_env, "");
   if (!text) return std::unexpected(text.error());
-  const auto root = parse_root_key(*text);
-  if (!root) return fail(ErrorCode::config, fmt::format("{}: {}", kField, root.error().message));
-  return std::make_shared<const KeyRing>(*root);
+  auto keys = is_file ? KeyRing::load(encryption.root_key_file, std::move(log)) : KeyRing::parse(text->value());
+  if (!keys) {
+    return fail(ErrorCode::config,
+                fmt::format("encryption.root_key_{}: {}", is_file ? "file" : "env", keys.error().message));
+  }
+  return std::shared_ptr<const KeyRing>(*std::move(keys));
 }
 
 Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider) {

@@ -74,8 +74,12 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
 // or `provider` is itself in this process. Errors: full if the address space cannot be reserved.
 Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider);
 
-// Loads the root key of encrypted mounts. Returns nullptr if none is configured.
+// Loads the root keys of encrypted mounts. Returns nullptr if none is configured. `log` receives changes of their file.
 // Errors: config if the key is unreadable or malformed, or is held by a key service that only OpenViking can query.
-Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption);
+Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption,
+                                                 std::shared_ptr<Log> log = nullptr);
+
+// Opens the configured log. Errors: config.
+Result<std::shared_ptr<Log>> open_log(const Config& config);
 
 }  // namespace ragfs

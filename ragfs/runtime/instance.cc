@@ -44,8 +44,9 @@ Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Co
 
 }  // namespace
 
-Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis)
-    : config_(std::move(config)), redis_(std::move(redis)), mounts_(std::move(keys)) {
+Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
+                   std::shared_ptr<Log> log)
+    : config_(std::move(config)), log_(std::move(log)), redis_(std::move(redis)), mounts_(std::move(keys)) {
   PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
   // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may then have
   // changed the locked paths, so a new lease invalidates them. With `cache.shared`, every hit is revalidated anyway.
@@ -65,11 +66,12 @@ Instance::~Instance() {
 }
 
 Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_ptr<const KeyRing> keys,
-                                                   const CacheConfig* redis) {
+                                                   const CacheConfig* redis, std::shared_ptr<Log> log) {
   Result<std::shared_ptr<redis::RedisClient>> client;
   if (redis != nullptr) client = open_shared_redis_client(*redis);
   if (!client) return std::unexpected(std::move(client.error()));
-  return std::unique_ptr<Instance>(new Instance(std::move(config), std::move(keys), *std::move(client)));
+  return std::unique_ptr<Instance>(
+      new Instance(std::move(config), std::move(keys), *std::move(client), std::move(log)));
 }
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
@@ -78,9 +80,11 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
     return std::unexpected(used.error());
   }
-  auto keys = open_keys(config.encryption);
+  const auto log = open_log(config);
+  if (!log) return std::unexpected(log.error());
+  auto keys = open_keys(config.encryption, *log);
   if (!keys) return std::unexpected(std::move(keys.error()));
-  auto instance = create(config, *std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr);
+  auto instance = create(config, *std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, *log);
   if (!instance) return instance;
   if (auto started = (*instance)->mount_configured(); !started) return std::unexpected(std::move(started.error()));
   return instance;
@@ -96,7 +100,7 @@ Result<void> Instance::mount_configured() {
     opened.push_back(*std::move(mount));
   }
   std::vector<std::string> warnings = config_.warnings;
-  if (auto started = open_cache(config_, opened, nullptr, warnings); !started) return started;
+  if (auto started = open_cache(config_, opened, warnings); !started) return started;
   add_warnings(warnings);
   for (size_t i = 0; i < opened.size(); ++i) {
     if (auto attached = attach_and_warn(opened[i], {.error_prefix = error_prefixes[i]}); !attached) return attached;
@@ -123,8 +127,8 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
 }
 
 Result<void> Instance::open_cache(const Config& config, const std::vector<OpenedMount>& mounts,
-                                  std::shared_ptr<Log> log, std::vector<std::string>& warnings) {
-  auto opened = CacheLayer::open(config, mounts, warnings, std::move(log));
+                                  std::vector<std::string>& warnings) {
+  auto opened = CacheLayer::open(config, mounts, warnings, log_);
   if (!opened) return std::unexpected(std::move(opened.error()));
   CacheLayer* expected = nullptr;
   if (!cache_.compare_exchange_strong(expected, opened->get())) {
@@ -137,12 +141,11 @@ Result<void> Instance::open_cache(const Config& config, const std::vector<Opened
   return {};
 }
 
-Result<void> Instance::start_cache(const OpenedMount& first, std::shared_ptr<Log> log,
-                                   std::vector<std::string>& warnings) {
+Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::string>& warnings) {
   if (cache() != nullptr || first.backend->traits().control) return {};
   Config config = config_;
   config.cache.enabled = first.config->cache;
-  return open_cache(config, {first}, std::move(log), warnings);
+  return open_cache(config, {first}, warnings);
 }
 
 Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report) {
@@ -162,7 +165,7 @@ Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOpt
       report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, supported.error().message));
     }
   }
-  Result<void> attached = start_cache(mount, nullptr, report.warnings);
+  Result<void> attached = start_cache(mount, report.warnings);
   if (attached) attached = attach(mount, options, report);
   add_warnings(report.warnings);
   return attached;

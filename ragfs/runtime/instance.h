@@ -44,6 +44,10 @@ class Instance {
   MountTable& table() const { return *mounts_.table(); }
   PathLocks& locks() const { return *locks_; }
   const Config& config() const { return config_; }
+  // The log that all parts of the instance share. Never nullptr.
+  const std::shared_ptr<Log>& log() const { return log_; }
+  // Returns nullptr if files are stored unencrypted.
+  const KeyRing* keys() const { return mounts_.keys(); }
   // Problems that did not prevent the start or a mount.
   std::vector<std::string> warnings() const;
 
@@ -68,14 +72,15 @@ class Instance {
   // --- The steps of open() and mount(), for the Python module, which has its own validation and error messages ---
 
   // Creates an instance without mounts and without a cache. `keys` may be nullptr. `redis` names the server for locks
-  // and queues; it may be nullptr unless the lock provider is `cache`. Errors: config, for the Redis settings.
+  // and queues; it may be nullptr unless the lock provider is `cache`. `log` must not be nullptr.
+  // Errors: config, for the Redis settings.
   static Result<std::unique_ptr<Instance>> create(Config config, std::shared_ptr<const KeyRing> keys,
-                                                  const CacheConfig* redis);
+                                                  const CacheConfig* redis, std::shared_ptr<Log> log);
   // Errors: see ragfs::open_backend().
   Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount) const;
   // Must precede attach(). Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
   // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheLayer::open().
-  Result<void> start_cache(const OpenedMount& first, std::shared_ptr<Log> log, std::vector<std::string>& warnings);
+  Result<void> start_cache(const OpenedMount& first, std::vector<std::string>& warnings);
   // See MountManager::attach().
   Result<void> attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report);
 
@@ -125,10 +130,11 @@ class Instance {
   Result<void> close(Deadline deadline);
 
  private:
-  Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis);
+  Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
+           std::shared_ptr<Log> log);
   Result<void> mount_configured();
   Result<OpenedMount> open_mount(const MountConfig& mount) const;
-  Result<void> open_cache(const Config& config, const std::vector<OpenedMount>& mounts, std::shared_ptr<Log> log,
+  Result<void> open_cache(const Config& config, const std::vector<OpenedMount>& mounts,
                           std::vector<std::string>& warnings);
   Result<void> attach_and_warn(const OpenedMount& mount, const AttachOptions& options);
   // Drops cached objects that the previous holder of a lock may have changed in another process.
@@ -137,6 +143,7 @@ class Instance {
   bool has_cache() const;
 
   const Config config_;
+  const std::shared_ptr<Log> log_;
   const std::shared_ptr<redis::RedisClient> redis_;  // for locks and queues; may be nullptr
   std::unique_ptr<CacheLayer> cache_owner_;          // written only by the thread that sets cache_
   std::atomic<CacheLayer*> cache_{nullptr};

@@ -61,6 +61,7 @@ class MountManager {
  public:
   // Without `keys`, files are stored unencrypted.
   explicit MountManager(std::shared_ptr<const KeyRing> keys) : keys_(std::move(keys)) {}
+  const KeyRing* keys() const { return keys_.get(); }
 
   // Mounts a backend. `cache` must outlive the mount; it may be nullptr for a control backend. `report` describes the
   // cache setup, even if the call then fails.

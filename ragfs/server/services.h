@@ -21,8 +21,7 @@ struct Services {
       : instance(served_instance),
         config(server),
         version(std::move(program_version)),
-        error_log(Log::open(served_instance.config().log.file, log_level_of(served_instance.config().log.level))
-                      .value_or(nullptr)),
+        error_log(served_instance.log()),
         handles(static_cast<size_t>(server.max_handles)),
         pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)),
         health(served_instance, pool) {}
@@ -32,7 +31,7 @@ struct Services {
   Instance& instance;
   const ServerConfig config;
   const std::string version;
-  // Receives the original message of an error that was redacted in the reply (redaction.h). May be null.
+  // Receives the original message of an error that was redacted in the reply (redaction.h).
   const std::shared_ptr<Log> error_log;
   HttpCounters counters;
   ConnectionTable connections{config, counters.buffered_bytes};
