@@ -18,6 +18,20 @@ auto StatsFileSystem::measure(Operation operation, const Call& call) {
   return result;
 }
 
+// The call is counted only afterwards, so the count cannot select the samples. They are pseudo-random instead, because
+// with a plain counter, nested layers would leave all samples to one of them.
+template <typename Call>
+auto StatsFileSystem::measure_attempt(Operation operation, const Call& call) {
+  constinit thread_local uint32_t draw = 0;
+  draw = draw * 1'664'525 + 1'013'904'223;  // a linear congruential generator
+  const bool timed = draw <= UINT32_MAX / kLatencySampling;
+  const int64_t start_ns = timed ? Clock::system().monotonic_ns() : 0;
+  auto result = call();
+  if (result) stats_.record_call(operation);
+  if (result && timed) stats_.record_latency(operation, Clock::system().monotonic_ns() - start_ns);
+  return result;
+}
+
 template <typename T>
 std::vector<Result<T>> StatsFileSystem::count_batch(Operation operation, std::vector<Result<T>> results) {
   stats_.record_batch(operation, results.size());
@@ -74,15 +88,11 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
 
 // Non-blocking calls are counted but not timed. They only succeed on cache hits, which would skew the latencies.
 std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
-  std::optional<FileInfo> info = inner_->try_stat(ctx, path);
-  if (info) stats_.record_call(Operation::stat);
-  return info;
+  return measure_attempt(Operation::stat, [&] { return inner_->try_stat(ctx, path); });
 }
 
 std::optional<Bytes> StatsFileSystem::try_read(const Context& ctx, PathView path) {
-  std::optional<Bytes> content = inner_->try_read(ctx, path);
-  if (content) stats_.record_call(Operation::read);
-  return content;
+  return measure_attempt(Operation::read, [&] { return inner_->try_read(ctx, path); });
 }
 
 Result<FileContent> StatsFileSystem::read_file(const Context& ctx, PathView path) {

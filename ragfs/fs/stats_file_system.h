@@ -1,8 +1,8 @@
 // StatsFileSystem: counts and times the calls to the inner file system without changing them.
 //
 // One instance wraps the whole tree and one wraps each mount; each samples latencies independently. A batch call counts
-// as one operation per path and is not timed. The try_*() methods are not timed either, and count only if they return a
-// result, because otherwise the caller repeats the operation with the regular method.
+// as one operation per path and is not timed. The try_*() methods count only if they return a result, because
+// otherwise the caller repeats the operation with the regular method.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -63,6 +63,8 @@ class StatsFileSystem final : public FileSystemWrapper {
  private:
   template <typename Call>
   auto measure(Operation operation, const Call& call);
+  template <typename Call>
+  auto measure_attempt(Operation operation, const Call& call);
   template <typename T>
   std::vector<Result<T>> count_batch(Operation operation, std::vector<Result<T>> results);
 
