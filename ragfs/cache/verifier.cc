@@ -79,7 +79,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
   }
   std::deque<Path> directories{Path(path)};
   while (!directories.empty()) {
-    if (ctx.deadline.expired()) return fail(ErrorCode::timeout, directories.front().text());
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, directories.front().text());
     const Path directory = std::move(directories.front());
     directories.pop_front();
     bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);

@@ -26,7 +26,7 @@ std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const 
 Result<void> CacheWarmer::warm(const Context& ctx, PathView path, WarmReport& report) {
   const std::vector<HotKey> keys = hot_keys(path, kMaxKeys);
   for (size_t from = 0; from < keys.size(); from += kWarmBatchSize) {
-    if (ctx.deadline.expired()) return fail(ErrorCode::timeout, "cache warm-up did not finish before the deadline");
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, "cache warm-up did not finish before the deadline");
     warm_batch(ctx, std::span(keys).subspan(from, std::min(kWarmBatchSize, keys.size() - from)), report);
   }
   return {};
