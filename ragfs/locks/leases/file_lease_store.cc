@@ -26,7 +26,10 @@ struct FileLeaseStore::File {
   const std::string owner;
   std::atomic<bool> invalid{false};            // lost or released; never reset
   std::atomic<bool> interrupt_renewal{false};  // asks renew_all() to abort its I/O on this file; see Exclusive
-  bool busy = true;                            // guarded by FileLeaseStore::mutex_; its setter owns the fields below
+  // Time of the last token that is known to hold the lock. After a gap it lags behind the token in the file, until
+  // rewrite() has searched for conflicts.
+  std::atomic<int64_t> confirmed_ns{0};
+  bool busy = true;  // guarded by FileLeaseStore::mutex_; its setter owns the fields below
 
   LockToken stored;  // as last written
   uint32_t references = 0;
@@ -219,10 +222,14 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, con
   Result<bool> held = true;
   if (adopted != nullptr) {
     // Adoption: a compare-and-swap from the parked token to one with this store's suffix.
-    if (is_new) file->stored = *adopted;
+    if (is_new) {
+      file->stored = *adopted;
+      file->confirmed_ns = adopted->time_ns;
+    }
     held = rewrite(*file, owner + adopter_suffix_);
   } else if (is_new) {
     file->stored = {owner, Clock::system().wall_ns(), target.tree};
+    file->confirmed_ns = file->stored.time_ns;
     const auto created = io_.create(file->name, file->stored, target.make_parents);
     held = created.has_value();
     if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
@@ -320,7 +327,6 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   if (file.invalid) return false;
   if (file.removals > 0) return true;  // a write could recreate the file; ~Removal() rewrites it
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
-  const int64_t previous_ns = file.stored.time_ns;
   // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
   // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
   // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
@@ -328,13 +334,14 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
   if (!updated) return std::unexpected(updated.error());
   Result<bool> held = *updated == Update::done;
-  // A gap is a time in which the token was stale or missing, so that it did not exclude other processes.
-  bool had_gap = Clock::system().wall_ns() - previous_ns > io_.expire_ms() * kNsPerMs;
   if (*updated == Update::missing && file.displaced) {
+    file.confirmed_ns = 0;
     held = restore(file, next);
     if (!held || (*held && file.displaced)) return held;  // an error, or the directory is still missing
-    had_gap = true;
   }
+  RAGFS_PAUSE_POINT("lock_files.renewed");
+  // A gap is a time in which the token was stale or missing, so that it did not exclude other processes.
+  const bool had_gap = Clock::system().wall_ns() - file.confirmed_ns > io_.expire_ms() * kNsPerMs;
   // Another process may have taken a conflicting lock during the gap, so search again. Neither of these rules it out:
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
@@ -343,7 +350,11 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     held = found && !*found;  // a failed search cannot rule out a conflict, so the lock counts as lost
     if (!*held) (void)io_.remove(file.name, file.stored);
   }
-  if (!*held) forget(file);
+  if (*held) {
+    file.confirmed_ns = next.time_ns;
+  } else {
+    forget(file);
+  }
   file.displaced = false;
   drop_guard(file);
   return held;
@@ -404,7 +415,7 @@ Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string&
     if (!token) return std::unexpected(token.error());
     // Renews the token if less than half of its expiry time remains for the mutation.
     const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
-                          Clock::system().wall_ns() - (*token)->time_ns < io_.expire_ms() * kNsPerMs / 2;
+                          Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2;
     if (is_fresh) continue;
     const Exclusive exclusive(*this, file);
     if (auto held = rewrite(file, file.stored.owner); !held || !*held) return held;

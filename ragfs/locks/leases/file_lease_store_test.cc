@@ -2,6 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include <future>
+#include <thread>
+
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
@@ -277,6 +280,31 @@ TEST_F(FileLeaseStoreTest, OnlyOneProcessTakesOverAStaleLock) {
   EXPECT_TRUE(raced);
   EXPECT_TRUE(blocked->has_value());
   EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "them"));
+}
+
+// Upstream can lock a path below an expired tree lock and leave that token in place.
+TEST(FileLeaseRenewal, RenewedTokenIsNotTrustedBeforeTheConflictSearch) {
+  // A token from the future expires by its modification time, so with this clock it stays valid.
+  const int64_t future_ns = Clock::system().wall_ns() + 3'600'000 * kNsPerMs;
+  const ManualClock clock(future_ns);
+  auto tree = std::make_shared<MountTable>();
+  std::shared_ptr<FileSystem> mem = MemFileSystem::open(MemConfig(), clock).value();
+  ASSERT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
+  FileLeaseStore files(tree, tree, /*expire_ms=*/400);
+  const FileLeaseStore::Requests held{{"/local", true, {}}};
+  ASSERT_FALSE(files.acquire(held, "us").value().has_value());
+  while (files.is_locked("/local", /*ignore_stale=*/true).value()) std::this_thread::yield();
+  const std::string theirs = lock_token_text({"them", future_ns, false});
+  ASSERT_TRUE(tree->write(Context(), *Path::parse(sidecar_lock_path("/local/f")), theirs, 0, WriteFlag::create));
+
+  const auto renewed = PausePoints::arm("lock_files.renewed");
+  auto renewal = std::async(std::launch::async, [&] { return files.renew(held, "us"); });
+  ASSERT_TRUE(renewed->wait_for_arrival());
+  auto verified = std::async(std::launch::async, [&] { return files.verify(held, "us").value(); });
+  EXPECT_EQ(verified.wait_for(std::chrono::milliseconds(100)), std::future_status::timeout);
+  renewed->release();
+  EXPECT_FALSE(renewal.get());
+  EXPECT_FALSE(verified.get());
 }
 
 TEST_F(FileLeaseStoreTest, LeasesOfOneOwnerShareLockFile) {
