@@ -1,5 +1,6 @@
 // Methods of RAGFSBindingClient for mounts, health, statistics and cache control.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <array>
@@ -236,8 +237,11 @@ py::object cache_stats(BoundClient& self) {
 }
 
 py::object health(BoundClient& self) {
+  const HealthReport report =
+      without_gil([&] { return self.client->instance().health().check_now(Deadline::never()); });
   py::dict out;
-  out["status"] = "healthy";
+  out["status"] = report.is_healthy() ? "healthy" : report.can_serve() ? "degraded" : "unhealthy";
+  if (!report.is_healthy()) out["problems"] = text_object(fmt::format("{}", fmt::join(report.problems(), "\n")));
   out["git_enabled"] = self.client->options().git.enabled ? "true" : "false";
   if (self.client->options().git.backend) out["git_backend"] = *self.client->options().git.backend;
   return out;

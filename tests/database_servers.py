@@ -9,17 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from support import reserved_port, run, wait_until
+from support import ServerProcess, reserved_port, run
+
+
+class Database(dict):
+    """The parameters of an sqlfs mount. `process` is the ServerProcess of the database."""
 
 
 @contextlib.contextmanager
-def database_server(command: list, ready_check: list, stop_signal: int):
-    with subprocess.Popen(command) as server:
-        try:
-            assert wait_until(lambda: subprocess.run(ready_check, capture_output=True, check=False).returncode == 0)
-            yield
-        finally:
-            server.send_signal(stop_signal)
+def database_server(command: list, ready_check: list, stop_signal: int, **parameters):
+    database = Database(parameters)
+    with ServerProcess(command, lambda: subprocess.run(ready_check, capture_output=True, check=False).returncode == 0,
+                       stop_signal) as database.process:
+        yield database
 
 
 @pytest.fixture
@@ -35,8 +37,9 @@ def postgresql(tmp_path):
     with reserved_port() as port:
         command = [*user, programs / "postgres", "-D", tmp_path / "data", f"--port={port}", "--fsync=off",
                    "--unix_socket_directories=", "--listen_addresses=127.0.0.1"]
-        with database_server(command, [programs / "pg_isready", "-h", "127.0.0.1", "-p", str(port)], signal.SIGQUIT):
-            yield {"backend": "postgresql", "port": port, "user": "ragfs", "database": "postgres"}
+        with database_server(command, [programs / "pg_isready", "-h", "127.0.0.1", "-p", str(port)], signal.SIGQUIT,
+                             backend="postgresql", port=port, user="ragfs", database="postgres") as database:
+            yield database
 
 
 def serve_mariadb(tmp_path, *more_options: str):
@@ -46,8 +49,9 @@ def serve_mariadb(tmp_path, *more_options: str):
     with reserved_port() as port:
         command = ["/usr/sbin/mariadbd", *options, "--skip-grant-tables", f"--port={port}", "--bind-address=127.0.0.1",
                    f"--socket={tmp_path}/socket", *more_options]
-        with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL):
-            yield {"backend": "mariadb", "port": port, "user": "ragfs", "database": "tree"}
+        with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL,
+                             backend="mariadb", port=port, user="ragfs", database="tree") as database:
+            yield database
 
 
 @pytest.fixture

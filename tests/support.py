@@ -59,6 +59,30 @@ def wait_until(condition, seconds: float = 60) -> bool:
     return bool(condition())
 
 
+class ServerProcess:
+    """A server that runs during a `with` block, and that a test can stop and start again."""
+
+    def __init__(self, command: list, is_ready, stop_signal: int = signal.SIGKILL):
+        self.command, self.is_ready, self.stop_signal = command, is_ready, stop_signal
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
+
+    def start(self) -> None:
+        self.process = subprocess.Popen(self.command)
+        if not wait_until(self.is_ready):
+            self.stop()
+            raise RuntimeError(f"{self.command} did not start")
+
+    def stop(self) -> None:
+        self.process.send_signal(self.stop_signal)
+        self.process.wait()
+
+
 @contextlib.contextmanager
 def reserved_port():
     """Yields a loopback port that the kernel assigns to no other test. A server with SO_REUSEADDR can listen on it."""

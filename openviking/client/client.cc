@@ -68,6 +68,7 @@ void Client::close() {
   constexpr int64_t kTimeoutMs = 2'000;
   instance_->locks().stop_renewal();
   if (closed_.exchange(true)) return;
+  instance_->health().stop();            // before the cache is turned off, which it would log
   mounts_.stop_caching();                // for later mounts
   (void)instance_->set_cache_on(false);  // for existing mounts; fails only if there is no cache
   (void)instance_->close(Deadline::in_ms(kTimeoutMs));

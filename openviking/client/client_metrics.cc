@@ -28,6 +28,7 @@ MetricsPage collect_metrics(const Instance& instance) {
                static_cast<double>(locks.conflicts_total));
   page.counter("ragfs_lock_stale_removed_total", "Expired path-lock tokens that were removed.",
                static_cast<double>(locks.stale_removed));
+  add_health_metrics(page, instance.health().report());
   add_cache_metrics(page, instance.cache_report());
   add_operation_metrics(page, mounts);
   add_s3_metrics(page, instance.backends());

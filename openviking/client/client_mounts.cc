@@ -111,6 +111,9 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
     for (const std::string& warning : report.warnings) warn(warning);
   }
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
+  // An idle client sends no requests to remote storage, unless its metrics are scraped.
+  const bool is_scraped = !instance_.config().python.metrics_listen.empty();
+  instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);
   if (mount.backend->traits().control) return "";
   for (const std::string& warning : warnings_of(*mount.backend))
     warn(fmt::format("{}: {}", mount.config->path, warning));

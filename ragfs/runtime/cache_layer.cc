@@ -211,7 +211,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   if (restored && config_.warm_on_start) wrapped->warm_in_background();
   if (cached && !on_) wrapped->set_enabled(false);
   const ForkSafeLock lock(mutex_);
-  mounts_.push_back({path, wrapped, cached});
+  mounts_.push_back({path, wrapped, cached, access->lock_conflict});
   return std::static_pointer_cast<FileSystem>(std::move(wrapped));
 }
 
@@ -292,7 +292,7 @@ void CacheLayer::report_counters(CacheReport& report) const {
   const CoherenceDomain& domain = process_->domain();
   const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
   for (const Mount& mount : mounts_) {
-    report.mounts.push_back({mount.path.text(), {}});
+    report.mounts.push_back({mount.path.text(), {}, mount.lock_conflict});
     report.latencies.push_back({"backend_read", report.mounts.back().path, mount.file_system->backend_reads()});
     report.latencies.push_back({"backend_list", report.mounts.back().path, mount.file_system->backend_listings()});
   }
@@ -419,6 +419,16 @@ Result<void> CacheLayer::attach_disk(std::string_view directory, Deadline deadli
 Result<void> CacheLayer::check(Deadline deadline) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->provider().health(deadline);
+}
+
+std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
+  return [weak = std::weak_ptr<ProcessCache>(process_)](Deadline deadline) -> Result<void> {
+    const std::shared_ptr<ProcessCache> process = weak.lock();
+    if (process == nullptr || process->domain().in_child()) return {};
+    Result<void> healthy = process->provider().health(deadline);
+    if (healthy) (void)process->domain().provider().is_available();
+    return healthy;
+  };
 }
 
 Result<std::string> CacheLayer::try_provider(Deadline deadline) {

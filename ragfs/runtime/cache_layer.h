@@ -36,6 +36,7 @@ class ProcessCache;
 struct CacheMountReport {
   std::string path;
   std::vector<std::pair<std::string, uint64_t>> counters;
+  std::string lock_conflict;  // if the mount is not cached because another process had the writer lock: names it
 };
 
 // A latency histogram, for /metrics and `ragfs cache stats`.
@@ -114,6 +115,9 @@ class CacheLayer {
   void unwrap(const FileSystem* wrapped);
 
   CacheReport report() const;
+  // Returns a function like check() that may outlive this object. If the provider responds, it also lets the circuit
+  // breaker close, which otherwise waits for the next read.
+  std::function<Result<void>(Deadline)> health_check() const;
   // Instance documents the following commands. Paths are absolute paths in the mount table.
   void set_on(bool on);
   void flush();
@@ -137,6 +141,7 @@ class CacheLayer {
     Path path;
     std::shared_ptr<CachedFileSystem> file_system;
     bool uses_cache = false;
+    std::string lock_conflict;
   };
   explicit CacheLayer(const Config& config) : config_(config.cache), log_config_(config.log) {}
   // Errors: unavailable in a child of fork(), where the provider and the domain belong to the parent.

@@ -321,6 +321,7 @@ std::vector<std::string> Instance::provider_warnings(Deadline deadline) {
 
 Result<void> Instance::close(Deadline deadline) {
   if (closed_.exchange(true)) return {};
+  health_.stop();
   caching_ = false;
   return cache() == nullptr ? Result<void>() : cache()->close(deadline);
 }

@@ -18,6 +18,7 @@
 #include "ragfs/file_system.h"
 #include "ragfs/path.h"
 #include "ragfs/runtime/cache_layer.h"
+#include "ragfs/runtime/health_monitor.h"
 #include "ragfs/runtime/mount_manager.h"
 
 namespace ragfs::redis {
@@ -48,6 +49,12 @@ class Instance {
   const std::shared_ptr<Log>& log() const { return log_; }
   // Returns nullptr if files are stored unencrypted.
   const KeyRing* keys() const { return mounts_.keys(); }
+  // Does nothing in the background until it is started. close() stops it.
+  HealthMonitor& health() const { return health_; }
+  // The Redis client that holds the path locks; nullptr if they are kept elsewhere.
+  std::shared_ptr<redis::RedisClient> lock_server() const {
+    return config_.pathlock.provider == "cache" ? redis_ : nullptr;
+  }
   // Problems that did not prevent the start or a mount.
   std::vector<std::string> warnings() const;
 
@@ -154,6 +161,7 @@ class Instance {
   std::shared_ptr<FileSystem> top_;
   mutable Mutex mutex_;
   std::vector<std::string> warnings_ RAGFS_GUARDED_BY(mutex_);
+  mutable HealthMonitor health_{*this};  // last, because its thread uses the other members
 };
 
 }  // namespace ragfs

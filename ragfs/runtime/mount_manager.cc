@@ -33,6 +33,14 @@ std::string detail_of(const MountConfig& mount) {
 
 }  // namespace
 
+Storage storage_of(const MountConfig& mount) {
+  if (mount.type == "queuefs" && mount.queue.in_redis) return Storage::redis;
+  if (!mount.is_persistent()) return Storage::memory;
+  if (mount.type == "localfs") return Storage::directory;
+  if (mount.type == "s3fs") return Storage::s3;
+  return mount.type == "sqlfs" && mount.sql.backend != "sqlite" ? Storage::database_server : Storage::sqlite;
+}
+
 bool location_contains(const std::string& outer, const std::string& inner) {
   return inner.size() > outer.size() && inner.starts_with(outer) && (outer == "/" || inner[outer.size()] == '/');
 }
@@ -88,7 +96,11 @@ Result<void> MountManager::attach(const OpenedMount& mount, CacheLayer* cache, c
   const MountConfig& config = *mount.config;
   const auto path = Path::parse(config.path);
   if (!path) return mount_error(options.error_prefix, path.error());
-  Record record{.status = {path->text(), config.type, detail_of(config)},
+  Record record{.status = {.path = path->text(),
+                           .type = config.type,
+                           .detail = detail_of(config),
+                           .storage = storage_of(config),
+                           .backend = mount.backend},
                 .location = storage_location(config),
                 .backend = mount.backend};
   const auto publish_as = [&](std::shared_ptr<FileSystem> storage) -> Result<void> {
@@ -127,6 +139,7 @@ Result<void> MountManager::publish(const MountConfig& config, const Path& path, 
   if (auto added = is_shared ? shared_backends_->mount(path, backend) : Result<void>(); !added) return added;
   {
     const ForkSafeLock lock(mutex_);
+    record.status.id = ++last_id_;
     records_.push_back(std::move(record));
   }
   Result<void> mounted = table_->mount(path, top_layer);

@@ -22,11 +22,18 @@ namespace ragfs {
 
 class KeyRing;
 
+// The place where a backend keeps its data.
+enum class Storage : uint8_t { memory, directory, sqlite, database_server, s3, redis };
+Storage storage_of(const MountConfig& mount);
+
 struct MountStatus {
   std::string path;
   std::string type;
   std::string detail;   // the directory, bucket or database
   bool cached = false;  // reads may be served from the cache
+  Storage storage = Storage::memory;
+  uint64_t id = 0;                    // differs from that of every earlier mount of this instance; never 0
+  std::weak_ptr<FileSystem> backend;  // without the layers around it
 };
 
 // Statistics of the calls to one mount, including cache hits.
@@ -102,6 +109,7 @@ class MountManager {
   const std::shared_ptr<MountTable> shared_backends_ = std::make_shared<MountTable>();
   mutable Mutex mutex_;
   std::vector<Record> records_ RAGFS_GUARDED_BY(mutex_);
+  uint64_t last_id_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::vector<std::string> reserved_ RAGFS_GUARDED_BY(mutex_);
 };
 

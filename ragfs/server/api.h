@@ -18,6 +18,9 @@ void add_mount_routes(Router& router);   // mounts, plugins
 void add_disk_routes(Router& router);    // the cache's local disks
 void add_status_routes(Router& router);  // health, ready, version, metrics, cache
 
+// Returns the problems in `report`, and those of the server itself. The server is healthy if there are none.
+std::vector<std::string> health_problems(Services& services, const HealthReport& report);
+
 // Returns all metrics in the Prometheus text format. Label values that may reveal host paths or server addresses are
 // replaced with numbers, unless `caller` may see them (Caller::sees_host_details()).
 std::string metrics_text(Services& services, const Caller& caller);

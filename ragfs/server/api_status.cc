@@ -1,5 +1,7 @@
 // Routes for health, readiness, version, capabilities and metrics, and for cache statistics and administration.
 // The fields `gitCommit`, `buildTime` and `mounts.pending` are constant. They exist for compatibility with AGFS's API.
+#include <fmt/format.h>
+
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"
@@ -10,32 +12,36 @@ namespace ragfs::server {
 namespace {
 
 HttpResponse health(Services& services, Call& call) {
-  const HealthReport report = services.health.report();
-  const size_t failed = report.failed_mounts;
-  const size_t total = services.instance.mounts().size();
-  const bool draining = services.draining;
-  const bool degraded = !report.problems.empty();
+  const HealthReport report = redact(call.caller, services.instance.health().report());
+  const std::vector<std::string> problems = health_problems(services, report);
+  size_t total = 0;
+  size_t failed = 0;
+  for (const ComponentHealth& component : report.components) {
+    if (component.kind != ComponentKind::mount) continue;
+    ++total;
+    if (component.state == HealthState::down) ++failed;
+  }
+  // The details require the metrics or admin scope, because they may name another tenant's mount.
+  const bool sees_details = call.caller.scopes.metrics || call.caller.scopes.admin;
   Json json;
-  json["status"] = degraded ? "degraded" : "healthy";
+  json["status"] = !report.can_serve() ? "unhealthy" : problems.empty() ? "healthy" : "degraded";
   json["version"] = services.version;
   json["gitCommit"] = "";
   json["buildTime"] = "";
-  json["ready"] = !draining;
-  json["degraded"] = degraded;
-  json["mounts"] = {{"total", total}, {"pending", 0}, {"mounted", total - std::min(failed, total)}, {"failed", failed}};
-  json["problems"] = Json::array();
-  for (const HealthProblem& problem : report.problems) {
-    // Problems require the metrics or admin scope, because even a summary may name another tenant's mount.
-    if (!call.caller.scopes.metrics && !call.caller.scopes.admin) break;
-    const bool detailed = call.caller.sees_host_details() && !problem.detail.empty();
-    json["problems"].push_back(detailed ? problem.summary + ": " + problem.detail : problem.summary);
-  }
+  json["ready"] = !services.draining && report.can_serve();
+  json["degraded"] = !problems.empty();
+  json["mounts"] = {{"total", total}, {"pending", 0}, {"mounted", total - failed}, {"failed", failed}};
+  json["problems"] = sees_details ? Json(problems) : Json::array();
+  json["components"] = sees_details ? components_json(report) : Json::array();
   json["checked_ms_ago"] = report.age_ms;
   return json_reply(json);
 }
 
 HttpResponse ready(Services& services, Call&) {
   if (services.draining) return error_reply(503, "unavailable", "the server is shutting down");
+  if (!services.instance.health().report().can_serve()) {
+    return error_reply(503, "unavailable", "no mount can be served; see /health");
+  }
   return json_reply({{"ready", true}});
 }
 
@@ -157,6 +163,16 @@ HttpResponse cache_rejoin(Services& services, Call& call) {
 }
 
 }  // namespace
+
+std::vector<std::string> health_problems(Services& services, const HealthReport& report) {
+  std::vector<std::string> problems = report.problems();
+  if (!report.can_serve()) problems.emplace_back("no mount can be served");
+  WorkerPool& pool = services.pool;
+  if (pool.busy() == pool.threads() && pool.queued() > 0) {
+    problems.push_back(fmt::format("all {} workers are busy, {} requests are queued", pool.threads(), pool.queued()));
+  }
+  return problems;
+}
 
 // RunOn::loop handlers run on the event loop, so they respond even when all workers are busy. They must not block.
 void add_status_routes(Router& router) {

@@ -60,7 +60,8 @@ struct HttpServer::Impl {
   Impl(Instance& instance, const ServerConfig& config, std::string version)
       : services(instance, config, std::move(version)) {}
 
-  Result<void> listen();
+  // Without `accepts`, only binds the address. That does not keep another server from listening on it.
+  Result<void> listen(bool accepts = true);
   void accept();
   void add_connection(Loop& loop, tcp::socket socket);
   void run_periodic_tasks();
@@ -79,7 +80,7 @@ struct HttpServer::Impl {
   bool stopped = false;
 };
 
-Result<void> HttpServer::Impl::listen() {
+Result<void> HttpServer::Impl::listen(bool accepts) {
   const ServerConfig& config = services.config;
   auto tokens = TokenSet::load(config);
   if (!tokens) return std::unexpected(tokens.error());
@@ -109,7 +110,7 @@ Result<void> HttpServer::Impl::listen() {
   acceptor->open(resolved->protocol(), ec);
   if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
   if (!ec) acceptor->bind(*resolved, ec);
-  if (!ec) acceptor->listen(kBacklog, ec);
+  if (!ec && accepts) acceptor->listen(kBacklog, ec);
   if (!ec) endpoint = acceptor->local_endpoint(ec);
   if (ec) {
     const bool in_use = ec == asio::error::address_in_use;
@@ -170,7 +171,6 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
 }
 
 void HttpServer::Impl::run_periodic_tasks() {
-  services.health.tick();
   if (log->enabled()) services.pool.submit([this] { log->flush(); });
   services.counters.log_lines_lost.store(log->lost());
   constexpr int64_t kPeriodMs = 200;
@@ -204,6 +204,8 @@ Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const 
                                                       std::string version) {
   auto impl = std::make_unique<Impl>(instance, config, std::move(version));
   if (auto listening = impl->listen(); !listening) return std::unexpected(listening.error());
+  (void)instance.health().check_now(Deadline::never());  // so that the first /ready is true
+  instance.health().start(HealthMonitor::Polling::periodic);
   Impl& server = *impl;
   server.loops.front()->post([&server] {
     server.run_periodic_tasks();
@@ -211,6 +213,10 @@ Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const 
   });
   for (const auto& loop : server.loops) loop->start();
   return std::unique_ptr<HttpServer>(new HttpServer(std::move(impl)));
+}
+
+Result<void> HttpServer::check(Instance& instance, const ServerConfig& config) {
+  return Impl(instance, config, "").listen(/*accepts=*/false);
 }
 
 HttpServer::~HttpServer() { stop(Deadline::in_ms(0)); }

@@ -19,6 +19,8 @@ class HttpServer {
   // Errors: already_exists if the address is in use; config if it cannot be bound, if it is not a loopback address and
   // tokens or TLS are missing, or if a configured file cannot be read.
   static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version);
+  // Runs every step of start() that can fail, but accepts no connection. Errors: those of start().
+  static Result<void> check(Instance& instance, const ServerConfig& config);
   // Calls stop() with no time to wait.
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;

@@ -61,8 +61,9 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
 std::string metrics_text(Services& services, const Caller& caller) {
   MetricsPage page;
   page.gauge("ragfs_build_info", "The version of the program.", 1, {{"version", std::string(services.version)}});
-  const HealthReport health = services.health.report();
-  page.gauge("ragfs_degraded", "1 while /health reports a problem.", health.problems.empty() ? 0 : 1);
+  const HealthReport health = services.instance.health().report();
+  page.gauge("ragfs_degraded", "1 while /health reports a problem.", health_problems(services, health).empty() ? 0 : 1);
+  add_health_metrics(page, health);
   page.gauge("ragfs_mounts", "Number of mounts.", static_cast<double>(services.instance.mounts().size()));
   add_cache_metrics(page, redact(caller, services.instance.cache_report()));
   add_operation_metrics(page, services.instance.operations());

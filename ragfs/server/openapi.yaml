@@ -819,7 +819,7 @@ paths:
   /health:
     get:
       operationId: health
-      summary: Report the health of the server and its mounts.
+      summary: Report the health of the server and of each mount, provider and disk.
       <<: *public
       responses:
         '200':
@@ -830,7 +830,7 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Report readiness. Returns 503 once shutdown has begun.
+      summary: Report readiness. Returns 503 if no mount can be served, and once shutdown has begun.
       <<: *public
       responses:
         '200':
@@ -852,7 +852,7 @@ paths:
   /api/v1/health:
     get:
       operationId: healthV1
-      summary: Report the health of the server and its mounts.
+      summary: Report the health of the server and of each mount, provider and disk.
       <<: *public
       responses:
         '200':
@@ -863,7 +863,7 @@ paths:
   /api/v1/ready:
     get:
       operationId: readyV1
-      summary: Report readiness. Returns 503 once shutdown has begun.
+      summary: Report readiness. Returns 503 if no mount can be served, and once shutdown has begun.
       <<: *public
       responses:
         '200':
@@ -1444,9 +1444,9 @@ components:
     Health:
       type: object
       additionalProperties: false
-      required: [status, version, gitCommit, buildTime, ready, degraded, mounts, problems, checked_ms_ago]
+      required: [status, version, gitCommit, buildTime, ready, degraded, mounts, problems, components, checked_ms_ago]
       properties:
-        status: {enum: [healthy, degraded]}
+        status: {enum: [healthy, degraded, unhealthy]}
         version: {type: string}
         gitCommit: {type: string}
         buildTime: {type: string}
@@ -1462,6 +1462,21 @@ components:
             mounted: {type: integer, minimum: 0}
             failed: {type: integer, minimum: 0}
         problems: {type: array, items: {type: string}}
+        components:
+          type: array
+          description: Empty unless the caller has the metrics or admin scope.
+          items:
+            type: object
+            additionalProperties: false
+            required: [kind, name, type, state, reason, hint, since]
+            properties:
+              kind: {enum: [mount, provider, disk]}
+              name: {type: string}
+              type: {type: string}
+              state: {enum: [ok, degraded, down]}
+              reason: {type: string}
+              hint: {type: string}
+              since: {type: string, format: date-time}
         checked_ms_ago: {type: integer, minimum: -1}
     Ready:
       type: object

@@ -10,6 +10,7 @@
 #include "ragfs/base/log.h"
 #include "ragfs/error.h"
 #include "ragfs/runtime/cache_layer.h"
+#include "ragfs/runtime/health_report.h"
 #include "ragfs/server/caller.h"
 
 namespace ragfs::server {
@@ -22,5 +23,8 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
 // is removed. In the provider's metrics, label values that may be host paths or server addresses are replaced by
 // numbers. Equal values get equal numbers.
 CacheReport redact(const Caller& caller, CacheReport report);
+
+// Returns `report` as `caller` may see it: without the underlying errors, and with each disk named by its position.
+HealthReport redact(const Caller& caller, HealthReport report);
 
 }  // namespace ragfs::server

@@ -10,7 +10,6 @@
 #include "ragfs/runtime/instance.h"
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
-#include "ragfs/server/health.h"
 #include "ragfs/server/http_counters.h"
 #include "ragfs/server/worker_pool.h"
 
@@ -23,8 +22,7 @@ struct Services {
         version(std::move(program_version)),
         error_log(served_instance.log()),
         handles(static_cast<size_t>(server.max_handles)),
-        pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)),
-        health(served_instance, pool) {}
+        pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)) {}
 
   FileSystem& fs() { return instance.fs(); }
 
@@ -37,7 +35,6 @@ struct Services {
   ConnectionTable connections{config, counters.buffered_bytes};
   HandleTable handles;
   WorkerPool pool;
-  HealthMonitor health;
   std::atomic<bool> draining{false};       // the server is shutting down and rejects new requests
   std::atomic<int> streaming_searches{0};  // streaming greps in progress
 };

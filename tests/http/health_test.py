@@ -84,7 +84,7 @@ def test_reports_failed_cache_disk(tmp_path):
                 server.request("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
                 return server.request("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]
 
-            fragments = [str(disk), "disk_fence_info", "EIO"]
+            fragments = [str(disk), "the disk is fenced", "EIO"]
             assert wait_until(lambda: write_and_read() and degraded_by(server, *fragments)), health(server)
             metrics = server.json("GET", "/api/v1/cache/stats", headers=OPERATOR)[1]["provider_metrics"]
             assert any("EIO" in name for name in metrics), f"the statistics show the error: {sorted(metrics)}"

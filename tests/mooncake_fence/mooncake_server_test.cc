@@ -93,7 +93,7 @@ TEST_F(MooncakeDiskServer, ReplacesAFailedDiskWithoutClientErrors) {
   ASSERT_TRUE(disk_->shut_down());
   EXPECT_TRUE(all_files_are_correct());
   EXPECT_TRUE(eventually([&] { return metrics().contains(gauge + "1"); }));
-  EXPECT_TRUE(get("/api/v1/health").contains("a disk is unavailable")) << get("/api/v1/health");
+  EXPECT_TRUE(get("/api/v1/health").contains("the disk is fenced")) << get("/api/v1/health");
   EXPECT_TRUE(disk_command({"list"}).contains("fenced"));
   EXPECT_TRUE(disk_command({"drain", directory}).contains("can be unmounted"));
   EXPECT_TRUE(disk_command({"attach", directory}).contains("repair or replace the disk"));

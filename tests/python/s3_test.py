@@ -2,14 +2,13 @@
 
 import contextlib
 import json
-import subprocess
 import urllib.request
 from pathlib import Path
 
 import pytest
 
 import s3_expected
-from support import installed_tool, reserved_port, wait_until
+from support import ServerProcess, installed_tool, reserved_port
 from workers import EMBEDDED, HERE, OURS, run_python
 
 pytestmark = pytest.mark.integration
@@ -26,24 +25,24 @@ def responds(url: str) -> bool:
 @contextlib.contextmanager
 def serving(command: list, port: int, health_path: str = "/"):
     endpoint = f"http://127.0.0.1:{port}"
-    with subprocess.Popen(command) as server:
-        try:
-            assert wait_until(lambda: responds(endpoint + health_path)), f"{command} did not start"
-            yield endpoint
-        finally:
-            server.kill()
+    with ServerProcess(command, lambda: responds(endpoint + health_path)):
+        yield endpoint
+
+
+def minio_process(home: Path, port: int) -> ServerProcess:
+    """An S3 server that verifies signatures and has the bucket "tree"."""
+    (home / "data" / "tree").mkdir(parents=True)
+    command = ["env", "-i", f"HOME={home}", f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}",
+               "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_DOMAIN=localhost",
+               installed_tool("servers/bin/minio"), "server", f"--address=127.0.0.1:{port}", home / "data"]
+    return ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/minio/health/cluster"))
 
 
 @pytest.fixture
 def minio(tmp_path):
-    """The endpoint of an S3 server that verifies signatures and has the bucket "tree"."""
-    (tmp_path / "data" / "tree").mkdir(parents=True)
-    with reserved_port() as port:
-        command = ["env", "-i", f"HOME={tmp_path}", f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}",
-                   "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_DOMAIN=localhost",
-                   installed_tool("servers/bin/minio"), "server", f"--address=127.0.0.1:{port}", tmp_path / "data"]
-        with serving(command, port, "/minio/health/cluster") as endpoint:
-            yield endpoint
+    """The endpoint of a minio_process()."""
+    with reserved_port() as port, minio_process(tmp_path, port):
+        yield f"http://127.0.0.1:{port}"
 
 
 @pytest.fixture

@@ -1,0 +1,62 @@
+// HealthReport: the state of each mount, cache provider and cache disk of an Instance (docs/operations.md).
+//
+// Thread-safety: value types and pure functions.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/json/json.h"
+
+namespace ragfs {
+
+class MetricsPage;
+
+enum class ComponentKind : uint8_t { mount, provider, disk };
+enum class HealthState : uint8_t { ok, degraded, down };
+
+// These return the name of the enumerator.
+std::string_view name_of(ComponentKind kind);
+std::string_view name_of(HealthState state);
+
+struct ComponentHealth {
+  ComponentKind kind = ComponentKind::mount;
+  std::string name;  // the mount path, the provider's name, or the disk's directory
+  std::string type;  // of the backend or provider; "disk"
+  HealthState state = HealthState::ok;
+  // The next three are empty in the state `ok`. Only `detail` may name a host path or a server address.
+  std::string reason;
+  std::string detail;    // the underlying error, if there is one
+  std::string hint;      // what the operator should do
+  int64_t since_ms = 0;  // Unix time at which the state began
+
+  // Returns "mount /local", "cache provider redis" or "cache disk /ssd".
+  std::string subject() const;
+  // Returns the reason, followed by the detail.
+  std::string cause() const;
+  // False in the state `ok`, and for a disk that an operator has drained.
+  bool is_problem() const;
+};
+
+struct HealthReport {
+  std::vector<ComponentHealth> components;
+  int64_t age_ms = -1;  // since the most recent probe finished; -1 = none has
+
+  // Returns one line for each component that is a problem.
+  std::vector<std::string> problems() const;
+  bool is_healthy() const;
+  // False if no mount can be served. serverinfofs does not count, because it holds no data and never fails.
+  bool can_serve() const;
+};
+
+// Returns the member `components` of /health. Each `reason` in it includes the detail.
+Json components_json(const HealthReport& report);
+// Reads the result of components_json(), except for the times. Skips malformed elements.
+HealthReport parse_components(const Json& components);
+
+// Adds the gauges ragfs_mount_up and ragfs_cache_provider_up.
+void add_health_metrics(MetricsPage& page, const HealthReport& report);
+
+}  // namespace ragfs
