@@ -139,7 +139,7 @@ def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
     cache = {"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}}
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "memfs"}], "cache": cache}}))
     missing = ragfs("-c", config, "doctor")
-    assert missing.returncode == CACHE and f"FAIL  cache disk {disk}: is absent" in missing.stdout, missing.stdout
+    assert missing.returncode == CACHE and f"FAIL  cache disk {disk}: the disk is absent" in missing.stdout, missing
     disk.mkdir()
     with DiskServer(disk):
         in_use = ragfs("-c", config, "doctor")
