@@ -44,12 +44,14 @@ Result<GrepRequest> parse_grep(const Call& call) {
     if (*value) into = static_cast<uint64_t>(**value);
     return {};
   };
+  GrepFilter& filter = request.options.filter.emplace();
   std::optional<uint64_t> before;
   std::optional<uint64_t> after;
   for (const Result<void>& checked :
        {assign(body->text("pattern"), request.options.pattern),
         assign(body->flag("recursive"), request.options.recursive),
         assign(body->flag("case_insensitive"), request.options.case_insensitive),
+        assign(body->flag("hidden"), filter.hidden), assign(body->flag("no_ignore"), filter.no_ignore),
         assign(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
         count("limit", request.options.node_limit), count("level_limit", request.options.level_limit),
         count("before_context", before, kMaxContextLines), count("after_context", after, kMaxContextLines),

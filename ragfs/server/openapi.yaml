@@ -443,6 +443,10 @@ paths:
                 pattern: {type: string}
                 recursive: {type: boolean}
                 case_insensitive: {type: boolean}
+                hidden:
+                  type: boolean
+                  description: Also search hidden files and directories. Abstracts and overviews are always searched.
+                no_ignore: {type: boolean, description: Also search the paths that .gitignore and .ignore exclude.}
                 stream: {type: boolean}
                 limit: {type: integer, minimum: 0, maximum: 9223372036854775807}
                 node_limit: {type: integer, minimum: 0, maximum: 9223372036854775807}
