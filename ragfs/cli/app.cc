@@ -13,7 +13,9 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/storage_options.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/cli/url.h"
 #include "ragfs/config/section_parser.h"
 
 namespace ragfs::cli {
@@ -48,6 +50,7 @@ class CommandLine {
     add_read_commands();
     add_write_commands();
     add_copy_commands();
+    add_transfer_commands(session_, [this](auto... arguments) { return add_command(app_, arguments...); });
     add_cache_commands();
     add_disk_commands();
     add_config_commands();
@@ -67,7 +70,7 @@ class CommandLine {
       const std::string type = option->get_type_name();
       if (type == "N" || type == "BYTES") option->check(check_unsigned, "");
       // An unset shell variable must not select the default.
-      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT" || type == "URL") {
+      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT" || type == "URL" || type == "TREE") {
         option->check(check_not_empty, "");
       }
     }
@@ -85,7 +88,7 @@ class CommandLine {
   void add_global_options() {
     GlobalOptions& options = session_.options();
     app_.add_option("-c,--config", options.config_file, "configuration file")->type_name("FILE");
-    app_.add_option("--root", options.root, "mount this directory at / with the embedded cache")->type_name("DIR");
+    add_root_options(app_, options);
     app_.add_option("--server", options.server, "send `disk` commands to this server (default: $RAGFS_SERVER)")
         ->type_name("URL");
     app_.add_option("--token-file", options.token_file, "file with the token for --server (default: $RAGFS_TOKEN)")
@@ -156,6 +159,8 @@ class CommandLine {
     grep->add_option("PATTERN", grep_.pattern, "regular expression (RE2)")->required();
     grep->add_option("PATH", grep_.path, "file or directory to search (default: /)");
     grep->add_flag("-i,--ignore-case", grep_.ignore_case, "ignore case");
+    grep->add_flag("--hidden", grep_.hidden, "also search hidden files; .abstract.md and .overview.md always are");
+    grep->add_flag("--no-ignore", grep_.no_ignore, "also search the paths that .gitignore and .ignore exclude");
     grep->add_flag("--flat", grep_.flat, "do not search subdirectories");
     grep->add_option("-B,--before", grep_.before, "lines of context before each match")->type_name("N");
     grep->add_option("-A,--after", grep_.after, "lines of context after each match")->type_name("N");
@@ -462,7 +467,7 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   } else if (incomplete) {
     message = "a command is required";
   }
-  message += fmt::format("; see `ragfs {}--help`", in_subcommand ? command + " " : "");
+  message = hide_passwords(message) + fmt::format("; see `ragfs {}--help`", in_subcommand ? command + " " : "");
   if (session.options().json) session.console().set_json(true);
   return session.console().report(in_subcommand ? command : "usage", ErrorCode::invalid_argument, message);
 }
@@ -555,8 +560,8 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   }
   session.console().set_json(session.options().json);
   session.console().set_color_disabled(session.options().no_color);
-  if (!session.options().root.empty() && !session.options().config_file.empty()) {
-    return session.console().report("usage", ErrorCode::invalid_argument, "use --root or --config, not both");
+  if (auto valid = check_root_options(session.options()); !valid) {
+    return session.console().report("usage", valid.error());
   }
   if (auto valid = check_server(session, line.app()); !valid) return session.console().report("usage", valid.error());
   if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
@@ -580,7 +585,9 @@ int run_program(int argc, char** argv) {
   ExitCode code = ExitCode::io;
   try {
     Session session(console, argc > 0 ? argv[0] : "ragfs");
-    code = run_command_line(session, std::vector<std::string>(argv + 1, argv + argc));
+    std::vector<std::string> arguments(argv + 1, argv + argc);
+    erase_passwords(argc, argv);
+    code = run_command_line(session, std::move(arguments));
   } catch (const std::bad_alloc&) {
     code = console.report("start", ErrorCode::full, "not enough memory");
   } catch (const std::exception& e) {

@@ -57,6 +57,8 @@ struct GrepCommandOptions {
   std::string path = "/";
   bool ignore_case = false;
   bool flat = false;  // do not search subdirectories
+  bool hidden = false;
+  bool no_ignore = false;
   uint64_t before = 0;
   uint64_t after = 0;
   uint64_t context = 0;  // lines before and after each match
@@ -106,6 +108,14 @@ struct CpOptions {
   bool no_target_directory = false;
 };
 ExitCode run_cp(Session& session, const CpOptions& options);
+
+struct TransferOptions {
+  std::string directory;       // on the host
+  std::string path = "/";      // in the tree
+  std::optional<size_t> jobs;  // threads
+};
+ExitCode run_import(Session& session, const TransferOptions& options);
+ExitCode run_export(Session& session, const TransferOptions& options);
 
 struct MkdirOptions {
   std::vector<std::string> paths;

@@ -5,6 +5,7 @@
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/url.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
@@ -17,6 +18,9 @@ ExitCode run_config_check(Session& session, const std::string& file) {
   // In `ragfs shell`, --config and --root belong to the shell itself, so they do not conflict with FILE.
   if (!file.empty() && !session.in_shell() && !(session.options().config_file + session.options().root).empty()) {
     return console.report("config check", ErrorCode::invalid_argument, "use only one of FILE, --config and --root");
+  }
+  if (!url_scheme(file).empty()) {
+    return console.report("config check", ErrorCode::invalid_argument, "FILE must be a file; give a URL with --root");
   }
   auto config = file.empty() ? session.load(MountsNeeded::no) : load_config(file, MountsNeeded::no);
   const std::string source = file.empty() ? session.source() : file;

@@ -1,14 +1,16 @@
 // The `mv` and `cp` commands.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <vector>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/cli/progress.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/cli/tree_copy.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
@@ -46,130 +48,94 @@ Result<Path> resolve_move_target(Instance& instance, const Context& context, Pat
   return target;
 }
 
-struct CopyCounts {
-  uint64_t files = 0;
-  uint64_t directories = 0;
-  uint64_t bytes = 0;
-  uint64_t failed = 0;
-};
-
-// Copies a file or a directory tree. Reports each failure and continues with the remaining entries.
-class TreeCopy {
+// Copies within the tree, which a backend can do without transferring the data. The source is listed in advance: that
+// needs few requests, and the copy cannot find its own output.
+class InTreeCopier final : public Copier {
  public:
-  TreeCopy(Session& session, FileSystem& fs, const Context& context) : session_(session), fs_(fs), context_(context) {}
+  InTreeCopier(FileSystem& fs, const Context& context, PathView root) : fs_(fs), context_(context), root_(root) {}
 
-  ExitCode run(PathView from, PathView to) {
-    if (to.is_within(from)) {
-      return count_failure(session_.console().report(
-          "cp", ErrorCode::invalid_operation,
-          fmt::format("{} is inside {}: cannot copy a directory into itself", to.text(), from.text())));
+  Result<void> list_tree() {
+    const TreeOptions options{
+        .show_hidden = true, .node_limit = {}, .level_limit = {}, .on_unreadable = [&](PathView dir) {
+          unreadable_.emplace(dir);
+        }};
+    Result<std::vector<TreeEntry>> entries = fs_.tree(context_, root_, options);
+    if (!entries) return std::unexpected(std::move(entries.error()));
+    for (TreeEntry& entry : *entries) {
+      listings_[Path(PathView::from_normal(entry.path).parent())].push_back(std::move(entry.info));
     }
-    TreeOptions tree_options;
-    tree_options.show_hidden = true;
-    ExitCode code = ExitCode::ok;
-    tree_options.on_unreadable = [&](PathView dir) {
-      report_skipped(session_, "cp", code)(dir);
-      unreadable_.emplace(dir.text());
-      ++counts_.failed;
-    };
-    const auto entries = fs_.tree(context_, from, tree_options);
-    if (!entries) return count_failure(report_path_error(session_, "cp", from, entries.error()));
-    if (const ExitCode created = make_directory(to); created != ExitCode::ok) return count_failure(created);
-    Progress progress(session_.console(), "copying", entries->size());
-    for (size_t i = 0; i < entries->size(); ++i) {
-      const TreeEntry& entry = (*entries)[i];
-      // tree() is depth first, so the first child of a directory directly follows it.
-      // An unreadable child is not copied, so it would not create its parent.
-      const bool has_children = i + 1 < entries->size() &&
-                                (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/") &&
-                                !unreadable_.contains((*entries)[i + 1].path);
-      code = first_failure(code, add_entry(entry, to, has_children));
-      if (pending_.size() == kBatchSize) code = first_failure(code, copy_pending(progress));
-      if (entry.info.is_dir()) progress.advance(1, 0);
-    }
-    return first_failure(code, copy_pending(progress));
+    return {};
   }
 
-  const CopyCounts& counts() const { return counts_; }
+  Result<std::vector<FileInfo>> list_source(PathView dir) override {
+    if (unreadable_.contains(Path(dir))) {
+      return fail(ErrorCode::permission_denied, fmt::format("{}: skipped", dir.text()));
+    }
+    const auto found = listings_.find(Path(dir));
+    return found == listings_.end() ? std::vector<FileInfo>() : found->second;
+  }
 
-  ExitCode copy_file(PathView from, PathView to) { return record_result(from, fs_.copy(context_, from, to)); }
+  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& /*info*/) override { return ""; }
+
+  // A copied child creates its parent, so most directories need no request.
+  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
+    const auto is_readable = [&](const FileInfo& child) {
+      return !unreadable_.contains(*Path::join(dir.from, child.name));
+    };
+    const bool is_root = dir.from.view() == root_;
+    if (!is_root && std::ranges::any_of(children, is_readable)) return std::vector<FileInfo>();
+    Result<void> created;
+    if (!is_root) created = fs_.ensure_parent_dirs(context_, dir.to, kDefaultDirMode);
+    if (created) created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
+    if (!created && created.error().code == ErrorCode::already_exists) {
+      const Result<FileInfo> existing = fs_.stat(context_, dir.to);
+      if (existing && existing->is_dir()) created = {};
+    }
+    if (!created) return std::unexpected(std::move(created.error()));
+    return std::vector<FileInfo>();
+  }
+
+  std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
+    std::vector<CopyItem> items;
+    for (const CopyEntry& file : files) items.emplace_back(file.from.view(), file.to.view());
+    std::vector<Result<CopiedFile>> results;
+    for (const Result<WriteResult>& copied : fs_.copy_many(context_, items)) {
+      results.push_back(copied ? Result<CopiedFile>(CopiedFile{.bytes = copied->bytes})
+                               : std::unexpected(copied.error()));
+    }
+    return results;
+  }
 
  private:
-  static constexpr size_t kBatchSize = 256;
-
-  struct PendingFile {
-    Path from;
-    Path to;
-  };
-
-  ExitCode record_result(PathView from, const Result<WriteResult>& result) {
-    if (!result) return count_failure(report_path_error(session_, "cp", from, result.error()));
-    ++counts_.files;
-    counts_.bytes += result->bytes;
-    return ExitCode::ok;
-  }
-
-  // Copies the pending files as one batch, which a remote backend can process concurrently.
-  ExitCode copy_pending(Progress& progress) {
-    std::vector<CopyItem> items;
-    for (const PendingFile& file : pending_) items.push_back({file.from, file.to});
-    ExitCode code = ExitCode::ok;
-    const std::vector<Result<WriteResult>> copied = fs_.copy_many(context_, items);
-    for (size_t i = 0; i < items.size(); ++i) {
-      code = first_failure(code, record_result(items[i].from, copied[i]));
-      progress.advance(1, copied[i] ? copied[i]->bytes : 0);
-    }
-    pending_.clear();
-    return code;
-  }
-
-  ExitCode make_directory(PathView path) {
-    const auto created = fs_.mkdir(context_, path, kDefaultDirMode);
-    if (created) {
-      ++counts_.directories;
-      return ExitCode::ok;
-    }
-    if (created.error().code == ErrorCode::already_exists) {
-      const auto existing = fs_.stat(context_, path);
-      if (existing && existing->is_dir()) return ExitCode::ok;
-    }
-    return report_path_error(session_, "cp", path, created.error());
-  }
-
-  // Queues a file for copy_pending(), or creates an empty directory. A directory with children is created implicitly
-  // with its first child.
-  ExitCode add_entry(const TreeEntry& entry, PathView to, bool has_children) {
-    if (unreadable_.contains(entry.path)) return ExitCode::ok;  // an empty copy would look complete
-    const auto relative = Path::parse(entry.rel_path);
-    if (!relative) return count_failure(session_.console().report("cp", relative.error()));
-    const auto target = Path::concat(to, *relative);
-    if (!target) return count_failure(session_.console().report("cp", target.error()));
-    if (entry.info.is_dir() && has_children) {
-      ++counts_.directories;
-      return ExitCode::ok;
-    }
-    if (entry.info.is_dir()) {
-      const auto parents = fs_.ensure_parent_dirs(context_, *target, kDefaultDirMode);
-      return count_failure(parents ? make_directory(*target)
-                                   : report_path_error(session_, "cp", *target, parents.error()));
-    }
-    auto source = Path::parse(entry.path);
-    if (!source) return count_failure(session_.console().report("cp", source.error()));
-    pending_.push_back({*std::move(source), *target});
-    return ExitCode::ok;
-  }
-  ExitCode count_failure(ExitCode code) {
-    if (code != ExitCode::ok) ++counts_.failed;
-    return code;
-  }
-
-  Session& session_;
   FileSystem& fs_;
   const Context& context_;
-  CopyCounts counts_;
-  std::vector<PendingFile> pending_;
-  std::set<std::string> unreadable_;  // directories of the source
+  const PathView root_;
+  std::map<Path, std::vector<FileInfo>> listings_;
+  std::set<Path> unreadable_;  // directories of the source
 };
+
+CopyCounts copy_file(Session& session, FileSystem& fs, const Context& context, PathView from, PathView to) {
+  const Result<WriteResult> copied = fs.copy(context, from, to);
+  if (copied) return {.files = 1, .bytes = copied->bytes};
+  return {.failed = 1, .code = report_path_error(session, "cp", from, copied.error())};
+}
+
+CopyCounts copy_directory(Session& session, Instance& instance, const Context& context, const CopyEntry& root) {
+  const PathView from = root.from;
+  const PathView to = root.to;
+  if (to.is_within(from)) {
+    const std::string message =
+        fmt::format("{} is inside {}: cannot copy a directory into itself", to.text(), from.text());
+    return {.failed = 1, .code = session.console().report("cp", ErrorCode::invalid_operation, message)};
+  }
+  InTreeCopier copier(instance.fs(), context, from);
+  if (const Result<void> listed = copier.list_tree(); !listed) {
+    return {.failed = 1, .code = report_path_error(session, "cp", from, listed.error())};
+  }
+  // A copy onto an ancestor can replace its own sources, so the order matters.
+  const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
+  return copy_tree(session, context, copier, root, {"cp", "copying", jobs});
+}
 
 // `resolve` maps the two arguments to the destination path.
 template <typename Resolve, typename Body>
@@ -180,7 +146,7 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
     if (!to) return session.console().report(command, to.error());
     const auto target = resolve(instance, context, from, *to);
     if (!target) return report_path_error(session, command, *to, target.error());
-    return body(instance.fs(), context, from, target->view());
+    return body(instance, context, from, target->view());
   });
 }
 
@@ -188,8 +154,8 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
 
 ExitCode run_mv(Session& session, const MvOptions& options) {
   return with_two_paths(session, "mv", options.from, options.to, resolve_move_target,
-                        [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
-                          if (auto result = fs.rename(context, from, to); !result) {
+                        [&](Instance& instance, const Context& context, PathView from, PathView to) {
+                          if (auto result = instance.fs().rename(context, from, to); !result) {
                             return report_path_error(session, "mv", from, result.error());
                           }
                           if (session.console().json()) {
@@ -207,32 +173,30 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
   };
   return with_two_paths(
       session, "cp", options.from, options.to, resolve,
-      [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
-        const auto info = fs.stat(context, from);
+      [&](Instance& instance, const Context& context, PathView from, PathView to) {
+        const auto info = instance.fs().stat(context, from);
         if (!info) return report_path_error(session, "cp", from, info.error());
-        TreeCopy copy(session, fs, context);
-        ExitCode code = ExitCode::ok;
-        if (!info->is_dir()) {
-          code = copy.copy_file(from, to);
-        } else if (options.recursive) {
-          code = copy.run(from, to);
-        } else {
+        if (info->is_dir() && !options.recursive) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
         }
+        const CopyCounts counts = info->is_dir()
+                                      ? copy_directory(session, instance, context, {Path(from), Path(to), *info, {}})
+                                      : copy_file(session, instance.fs(), context, from, to);
         if (session.console().json()) {
           Json json = json_with_name("copied", from.text());
           add_name(json, "to", to.text());
-          json["files"] = copy.counts().files;
-          json["directories"] = copy.counts().directories;
-          json["bytes"] = copy.counts().bytes;
-          json["failed"] = copy.counts().failed;
+          json["files"] = counts.files;
+          json["directories"] = counts.directories;
+          json["bytes"] = counts.bytes;
+          json["failed"] = counts.failed;
           session.console().print_json(std::move(json));
-        } else if (copy.counts().failed > 0 && copy.counts().files + copy.counts().directories > 0) {
-          session.console().warn(
-              "cp", fmt::format("{} not copied; all others were copied; to finish, run cp -r -T {} {}",
-                                format_quantity(copy.counts().failed, "entry", "entries"), from.text(), to.text()));
+        } else if (counts.failed > 0 && counts.files + counts.directories > 0) {
+          const std::string state = counts.stopped ? "stopped early"
+                                                   : format_quantity(counts.failed, "entry", "entries") +
+                                                         " not copied; all others were copied";
+          session.console().warn("cp", fmt::format("{}; to finish, run cp -r -T {} {}", state, from.text(), to.text()));
         }
-        return code;
+        return counts.code;
       });
 }
 

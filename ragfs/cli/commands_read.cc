@@ -116,6 +116,7 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     request.pattern = options.pattern;
     request.recursive = !options.flat;
     request.case_insensitive = options.ignore_case;
+    request.filter = GrepFilter{.hidden = options.hidden, .no_ignore = options.no_ignore};
     request.node_limit = options.limit;
     request.level_limit = options.levels;
     request.before_context = std::max(options.before, options.context);

@@ -82,13 +82,20 @@ std::string bash_script() {
   return fmt::format(R"(# bash completion for ragfs: source <(ragfs completion bash)
 _ragfs() {{
   local word="${{COMP_WORDS[COMP_CWORD]}}" before="${{COMP_WORDS[COMP_CWORD-1]}}"
-  local command="" sub="" flags="" i
+  local command="" sub="" flags="" i option value
   local -a where=()
   COMPREPLY=()
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "${{COMP_WORDS[i]}}" in
-      -c | --config | --root) where+=("${{COMP_WORDS[i]}}" "${{COMP_WORDS[i+1]}}"); ((i++)) ;;
-      --timeout | --durability | --server | --token-file) ((i++)) ;;
+      -c | --config | --root | --cache | --cache-size | --cache-dir | \
+        --timeout | --durability | --server | --token-file)
+        option="${{COMP_WORDS[i]}}" value="${{COMP_WORDS[i+1]}}"; ((i++))
+        # bash splits a URL at these characters.
+        while ((i + 1 < COMP_CWORD)) && [[ "${{COMP_WORDS[i]}}" == [:@=] || "${{COMP_WORDS[i+1]}}" == [:@=] ]]; do
+          value+="${{COMP_WORDS[i+1]}}"; ((i++))
+        done
+        case "$option" in -c | --config | --root) where+=("$option" "$value") ;; esac
+        ;;
       -*) ;;
       *)
         if [ -n "$command" ] && [ -z "$sub" ]; then sub="${{COMP_WORDS[i]}}"; fi
@@ -98,7 +105,7 @@ _ragfs() {{
   done
   case "$before" in
     -c | --config | --from | --token-file) mapfile -t COMPREPLY < <(compgen -f -- "$word"); return ;;
-    --root) mapfile -t COMPREPLY < <(compgen -d -- "$word"); return ;;
+    --root | --cache-dir | import) mapfile -t COMPREPLY < <(compgen -d -- "$word"); return ;;
   esac
   if [ -z "$command" ]; then
     mapfile -t COMPREPLY < <(compgen -W "{0} {1}" -- "$word")

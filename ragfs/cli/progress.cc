@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <utility>
+
 #include "ragfs/cli/text.h"
 #include "ragfs/clock.h"
 
@@ -9,6 +12,7 @@ namespace ragfs::cli {
 namespace {
 constexpr int64_t kFirstDrawNs = 500'000'000;
 constexpr int64_t kRedrawNs = 100'000'000;
+constexpr uint64_t kBarColumns = 12;
 }  // namespace
 
 Progress::Progress(Console& console, std::string label, uint64_t total)
@@ -19,8 +23,10 @@ Progress::Progress(Console& console, std::string label, uint64_t total)
       start_ns_(Clock::system().monotonic_ns()),
       next_draw_ns_(start_ns_ + kFirstDrawNs) {}
 
-Progress::~Progress() {
-  if (drawn_) console_.err("\r\x1b[K");  // returns to column 1 and erases the line
+Progress::~Progress() { clear(); }
+
+void Progress::clear() {
+  if (std::exchange(drawn_, false)) console_.err("\r\x1b[K");  // returns to column 1 and erases the line
 }
 
 void Progress::advance(uint64_t items, uint64_t bytes) {
@@ -35,10 +41,14 @@ void Progress::draw(int64_t now_ns) {
   next_draw_ns_ = now_ns + kRedrawNs;
   drawn_ = true;
   const double seconds = static_cast<double>(now_ns - start_ns_) / 1e9;
-  const std::string total_text =
-      total_ == 0 ? "" : fmt::format(" of {} ({}%)", format_count(total_), items_ * 100 / total_);
-  console_.err(fmt::format("\r\x1b[K{} {}{}, {}, {:.0f} s", label_, format_count(items_), total_text,
-                           format_bytes(bytes_), seconds));
+  std::string text = fmt::format("{} {}", label_, format_count(items_));
+  if (total_ > 0) {
+    const uint64_t total = std::max(total_, items_);
+    text = fmt::format("[{:<{}}] {} of {} ({}%)", std::string(items_ * kBarColumns / total, '#'), kBarColumns, text,
+                       format_count(total), items_ * 100 / total);
+  }
+  // Line wrapping is turned off for the text, because "\r" returns only to the start of the last row.
+  console_.err(fmt::format("\r\x1b[K\x1b[?7l{}, {}, {:.0f} s\x1b[?7h", text, format_bytes(bytes_), seconds));
 }
 
 }  // namespace ragfs::cli

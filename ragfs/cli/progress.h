@@ -1,4 +1,4 @@
-// Progress: a status line on standard error for a long-running command.
+// Progress: a progress bar on standard error for a long-running command.
 //
 // The line appears after half a second and is redrawn at most ten times a second. It is not shown with --json, or if
 // standard error is not a terminal.
@@ -21,14 +21,18 @@ class Progress {
   Progress(const Progress&) = delete;
   Progress& operator=(const Progress&) = delete;
 
+  bool enabled() const { return enabled_; }
+  void set_total(uint64_t total) { total_ = total; }
   void advance(uint64_t items, uint64_t bytes);
+  // Erases the line, so that a message can be printed. A later advance() draws it again.
+  void clear();
 
  private:
   void draw(int64_t now_ns);
 
   Console& console_;
   const std::string label_;
-  const uint64_t total_;
+  uint64_t total_;
   const bool enabled_;
   const int64_t start_ns_;
   int64_t next_draw_ns_;

@@ -1,19 +1,16 @@
 #include "ragfs/cli/session.h"
 
 #include <fmt/format.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cmath>
 #include <cstdlib>
-#include <cstring>
+#include <filesystem>
 #include <utility>
 
 #include "ragfs/cli/text.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/config/section_parser.h"
 
 namespace ragfs::cli {
 namespace {
@@ -34,7 +31,7 @@ std::string Session::config_file() const {
   return ::access(kDefaultFile, F_OK) == 0 ? kDefaultFile : "";
 }
 
-std::string Session::source() const { return options_.root.empty() ? config_file() : options_.root; }
+std::string Session::source() const { return options_.root.empty() ? config_file() : describe_root(options_.root); }
 
 std::string Session::server_url() const {
   const char* from_environment = std::getenv("RAGFS_SERVER");
@@ -60,17 +57,7 @@ Result<Config> Session::load(MountsNeeded mounts) const {
 }
 
 Result<Config> Session::load_without_overrides(MountsNeeded mounts) const {
-  if (!options_.root.empty()) {
-    Config config = Config::for_root(resolve_host_path(options_.root, "./"));
-    struct stat info{};
-    const bool exists = ::stat(config.mounts[0].local_dir.c_str(), &info) == 0;
-    if (!exists || !S_ISDIR(info.st_mode)) {
-      const int error = exists ? ENOTDIR : errno;
-      return fail(ErrorCode::invalid_argument, fmt::format("--root {}: {}", options_.root, std::strerror(error)),
-                  error);
-    }
-    return config;
-  }
+  if (!options_.root.empty()) return root_config(options_.root, options_.cache);
   const std::string name = config_file();
   if (name.empty()) {
     return fail(ErrorCode::invalid_argument,
@@ -83,6 +70,14 @@ Result<Instance*> Session::instance() {
   if (instance_ != nullptr) return instance_.get();
   auto config = load();
   if (!config) return std::unexpected(config.error());
+  if (!options_.cache.directory.empty()) {
+    const std::string& directory = config->cache.embedded.disk.directories.front();
+    std::error_code error;
+    if (std::filesystem::create_directories(directory, error)) {
+      std::filesystem::permissions(directory, std::filesystem::perms::owner_all, error);
+    }
+    if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
+  }
   auto opened = Instance::open(*config);
   if (!opened) return std::unexpected(opened.error());
   instance_ = std::move(*opened);

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "ragfs/cli/console.h"
+#include "ragfs/cli/root_config.h"
 #include "ragfs/config.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/context.h"
@@ -18,7 +19,8 @@ namespace ragfs::cli {
 
 struct GlobalOptions {
   std::string config_file;
-  std::string root;        // a local directory to mount at "/", instead of a configuration file
+  std::string root;        // a directory or URL to mount at "/". It may contain a password; print Session::source().
+  CacheOptions cache;      // only with `root`
   std::string server;      // the URL of a running `ragfs serve`
   std::string token_file;  // contains the access token for `server`; "" = use $RAGFS_TOKEN
   bool json = false;
@@ -45,15 +47,15 @@ class Session {
   bool in_shell() const { return in_shell_; }
   void set_in_shell() { in_shell_ = true; }
 
-  // Returns the configuration file or the --root directory, for messages.
+  // Returns the configuration file or --root without its password, for messages.
   std::string source() const;
   // Returns --server, else $RAGFS_SERVER, else "".
   std::string server_url() const;
   // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
   // --durability. `mounts` says whether a configuration without mounts is an error.
-  // Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
+  // Errors: config; invalid_argument if there is no configuration, or an option is unusable.
   Result<Config> load(MountsNeeded mounts = MountsNeeded::yes) const;
-  // Returns the instance, which the session owns. Errors: those of load() and Instance::open().
+  // Returns the instance, which the session owns. Creates --cache-dir. Errors: those of load() and Instance::open().
   Result<Instance*> instance();
 
   // Prints the warnings of the configuration, once per session. instance() must have succeeded.

@@ -1,6 +1,8 @@
 // The `shell` command: runs many commands in one process, so that they share its cache.
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <iostream>
 #include <string>
 
@@ -52,10 +54,12 @@ Result<std::vector<std::string>> split_words(std::string_view line) {
 
 ExitCode run_line(Session& session, const std::vector<std::string>& words) {
   for (const std::string& word : words) {
-    if (word == "--root" || word == "--config" || word.starts_with("-c") || word.starts_with("--root=") ||
-        word.starts_with("--config=") || word == "--durability" || word.starts_with("--durability=")) {
+    constexpr std::array kTreeOptions = {"--root",  "--config",     "--durability",
+                                         "--cache", "--cache-size", "--cache-dir"};
+    const std::string option = word.starts_with("-c") ? "-c" : word.substr(0, word.find('='));
+    if (option == "-c" || std::ranges::count(kTreeOptions, option) > 0) {
       return session.console().report("shell", ErrorCode::invalid_argument,
-                                      word + " must be given before `shell`, because the tree is already open");
+                                      option + " must be given before `shell`, because the tree is already open");
     }
     if (word == "--") break;
   }

@@ -2,6 +2,7 @@
 // comes from the program, so a new command is covered automatically.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <set>
@@ -100,6 +101,8 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"rm", "/d/g.md"},
       {"mv", "/d/f.md /moved.md"},
       {"cp", "/d/f.md /copy.md"},
+      {"import", ". /imported"},
+      {"export", "/d ."},
       {"cache stats", ""},
       {"cache off", ""},
       {"cache on", ""},
@@ -130,6 +133,7 @@ const std::map<std::string, std::string>& sample_arguments() {
 
 TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
   const std::vector<std::string> names = all_commands();
+  const TempDir outside;
   EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), sample_arguments().size());
   for (const std::string& name : names) {
     if (name == "serve" || name.starts_with("disk ")) continue;
@@ -138,6 +142,7 @@ TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
     std::filesystem::remove_all(dir_.file("new"));
     SetUp();
     Words command = split(name + " " + arguments->second);
+    std::ranges::replace(command, std::string("."), outside.path());
     command.emplace_back("--json");
     const Outcome outcome = name.starts_with("cache ") ? shell(name + " " + arguments->second + " --json\n")
                                                        : ragfs(command, {.input = name == "shell" ? "stat /d\n" : ""});

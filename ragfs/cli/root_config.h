@@ -1,0 +1,29 @@
+// Builds the configuration that --root and the --cache options describe, so that no file is needed (docs/cli.md).
+// Thread safety: reads the environment, and has no other state.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "ragfs/config.h"
+#include "ragfs/error.h"
+
+namespace ragfs::cli {
+
+struct CacheOptions {
+  std::string url;                     // of a Redis server; "" = the embedded provider
+  std::optional<uint64_t> size_bytes;  // of the disk tier if `directory` is set, else of the memory tier
+  std::string directory;
+
+  bool given() const { return !url.empty() || size_bytes || !directory.empty(); }
+};
+
+// `root` is a directory, or an s3, postgres, mysql or sqlite URL. Creates nothing and contacts no server.
+// Errors: invalid_argument; config if this build lacks the backend or Redis. No message contains a password.
+Result<Config> root_config(const std::string& root, const CacheOptions& cache);
+
+// Returns `root` without its password, for messages. Of an invalid URL, only the scheme remains.
+std::string describe_root(const std::string& root);
+
+}  // namespace ragfs::cli

@@ -1,0 +1,85 @@
+"""grep searches the same files on every backend, in the CLI and over HTTP."""
+
+import json
+
+import pytest
+
+from database_servers import postgresql  # noqa: F401: a fixture
+from roots import database_url, make_tree, minio, ragfs, s3_root, serving  # noqa: F401: fixtures
+from workers import run_python
+
+TEXT = b"a needle\n"
+ALWAYS = [".abstract.md", "a.md", "d/.overview.md", "d/keep.log", "utf16.txt"]
+HIDDEN = [".env", ".git/.abstract.md", ".git/config"]
+IGNORED = ["build/out.md", "d/private.md", "x.log"]
+TREE = {**dict.fromkeys(ALWAYS + HIDDEN + IGNORED, TEXT), "utf16.txt": TEXT.decode().encode("utf-16"),
+        "binary": b"\0" + TEXT, ".gitignore": b"*.log\nbuild/\n", "d/.ignore": b"!keep.log\nprivate.md\n"}
+CASES = {(): ALWAYS, ("hidden",): ALWAYS + HIDDEN, ("no_ignore",): ALWAYS + IGNORED,
+         ("hidden", "no_ignore"): ALWAYS + HIDDEN + IGNORED}
+
+
+def check_searches(source, *options):
+    """Imports TREE and runs every case in one process, so that most of them find a warm cache."""
+    flags = [" ".join("--" + name.replace("_", "-") for name in case) for case in CASES]
+    script = [f"import {source} /", *(f"grep needle {text}" for text in flags), "grep needle /.env"]
+    lines = ragfs(*options, "--json", "shell", input="\n".join(script)).stdout.splitlines()
+    found = [[(match["path"], match["content"]) for match in json.loads(line)["matches"]] for line in lines[1:]]
+    expected = [*CASES.values(), [".env"]]
+    assert found == [[("/" + name, "a needle") for name in sorted(names)] for names in expected], options
+
+
+def configured(folder, mount: dict, **agfs) -> list:
+    (folder / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", **mount}], **agfs}}))
+    return ["-c", folder / "ragfs.yaml"]
+
+
+def test_local_backends(tmp_path, monkeypatch):
+    source = make_tree(tmp_path / "source", TREE)
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    check_searches(source, "--root", make_tree(tmp_path / "local", {}))
+    check_searches(source, "--root", tmp_path / "local", "--bypass-cache")
+    check_searches(source, "--root", f"sqlite:{tmp_path}/tree.db")
+    check_searches(source, *configured(tmp_path, {"type": "kvfs"}))
+    check_searches(source, *configured(tmp_path, {"type": "memfs", "cached_grep": True}))
+    check_searches(source, *configured(tmp_path, {"type": "memfs"}, encryption={"root_key_env": "ROOT_KEY"}))
+    for root in (tmp_path / "local", f"sqlite:{tmp_path}/tree.db"):
+        with serving("--root", root) as (_, request):
+            for case, names in CASES.items():
+                body = {"path": "/", "pattern": "needle", "recursive": True, **dict.fromkeys(case, True)}
+                matches = json.loads(request("/api/v1/grep", body))["matches"]
+                assert [match["file"] for match in matches] == ["/" + name for name in sorted(names)]
+
+
+UPSTREAM_RULES = """
+import json, sys, oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+client = ragfs_python.RAGFSBindingClient(config={"service_name": "grep"})
+client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
+client.mount("memfs", "/memory", {})
+for mount in ("/local", "/memory"):
+    for name in (".abstract.md", ".env", "a.md"):
+        client.write(f"{mount}/{name}", b"needle")
+    print(json.dumps([match["file"] for match in client.grep(mount, "needle", recursive=True)["matches"]]))
+"""
+
+
+def test_python_module_keeps_the_rules_of_upstream(tmp_path):
+    lines = run_python("-c", UPSTREAM_RULES, tmp_path).splitlines()
+    assert [json.loads(line) for line in lines] == [["a.md"], [".abstract.md", ".env", "a.md"]]
+
+
+@pytest.mark.integration
+def test_s3(tmp_path, s3_root, monkeypatch):
+    source = make_tree(tmp_path / "source", TREE)
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    check_searches(source, "--root", s3_root)
+    uncached = {"type": "s3fs", "cache": False, "s3": {"bucket": "tree", "prefix": "uncached"}}
+    check_searches(source, *configured(tmp_path, uncached))
+    encrypted = {"type": "s3fs", "s3": {"bucket": "tree", "prefix": "encrypted"}}
+    check_searches(source, *configured(tmp_path, encrypted, encryption={"root_key_env": "ROOT_KEY"}))
+
+
+@pytest.mark.integration
+def test_postgresql(tmp_path, postgresql):
+    check_searches(make_tree(tmp_path / "source", TREE), "--root", database_url("postgres", postgresql))

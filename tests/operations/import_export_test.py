@@ -1,0 +1,179 @@
+"""`ragfs import` and `ragfs export`: round trips, resuming, and hostile or unreadable input."""
+
+import contextlib
+import json
+import os
+import random
+import signal
+import sqlite3
+import subprocess
+
+import pytest
+
+from database_servers import mariadb, postgresql  # noqa: F401: fixtures
+from roots import (CONFLICT, PERMISSION, USAGE, database_url, make_tree, minio, ragfs, ragfs_json,  # noqa: F401
+                   read_tree, s3_root)
+from support import BUILD, wait_until
+
+MIB = 1 << 20
+TREE = {".abstract.md": b"summary", "empty": b"", "a/b/c/deep.md": b"deep", "a/nothing": None,
+        "odd/-rf $(x) 50%+é?.md": b"odd", "odd/...": b"dots", "large": random.Random(1).randbytes(9 * MIB + 1),
+        **{f"many/{i}": b"%d" % i for i in range(70)}}
+FILES = sum(content is not None for content in TREE.values())
+
+
+def counts(*arguments, **options) -> tuple:
+    result = ragfs_json(*arguments, **options)
+    return result["files"], result["skipped"], result["ignored"], result["failed"]
+
+
+def check_round_trip(folder, root):
+    source, target = make_tree(folder / "source", TREE), folder / "new" / "target"
+    load, dump = ("--root", root, "import", source, "/in/here"), ("--root", root, "export", "/in/here", target)
+    for command in (load, dump):
+        assert counts(*command) == (FILES, 0, 0, 0)
+        assert counts(*command) == (0, FILES, 0, 0)
+    assert read_tree(target) == read_tree(source)
+    # Neither the size nor the time shows these changes.
+    for name, content in ((".abstract.md", b"changed"), ("large", TREE["large"][:-1] + b"!")):
+        before = (source / name).stat()
+        (source / name).write_bytes(content)
+        os.utime(source / name, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert counts(*load) == (2, FILES - 2, 0, 0)
+    (target / "many" / "1").write_bytes(b"x")
+    (target / "many" / "22").write_bytes(b"2")
+    assert counts(*dump) == (4, FILES - 4, 0, 0)
+    assert read_tree(target) == read_tree(source)
+
+
+def test_round_trips(tmp_path):
+    check_round_trip(make_tree(tmp_path / "first", {}), make_tree(tmp_path / "local", {}))
+    check_round_trip(make_tree(tmp_path / "second", {}), f"sqlite:{tmp_path}/tree.db")
+
+
+@pytest.mark.integration
+def test_s3(tmp_path, s3_root):
+    check_round_trip(tmp_path, s3_root)
+    assert ragfs("--root", "s3://tree", "cat", "/some/prefix/in/here/a/b/c/deep.md").stdout == "deep"
+
+
+@pytest.mark.integration
+def test_postgresql(tmp_path, postgresql):
+    check_round_trip(tmp_path, database_url("postgresql", postgresql))
+
+
+@pytest.mark.integration
+def test_mariadb(tmp_path, mariadb):
+    check_round_trip(tmp_path, database_url("mysql", mariadb))
+
+
+def test_resumes_after_being_killed_within_a_file(tmp_path):
+    source = make_tree(tmp_path / "source", {"a": b"first", "b": bytes(6 * MIB), "c": b"last"})
+    tree, target = make_tree(tmp_path / "tree", {}), tmp_path / "target"
+    for command, output in ((("import", source), tree), (("export", "/", target), target)):
+        # Like SIGKILL, SIGXFSZ ends the process without any cleanup. It arrives in the middle of "b".
+        ragfs("--root", tree, *command, "--jobs", "1", prefix=["prlimit", f"--fsize={5 * MIB}", "--core=0"],
+              code=-signal.SIGXFSZ)
+        partial, finished = sorted(output.iterdir())
+        assert finished.name == "a" and partial.name.startswith(".ragfs-tmp-") and partial.stat().st_size == 5 * MIB
+        assert counts("--root", tree, *command) == (2, 1, 0, 0)
+        assert read_tree(output) == read_tree(source)
+
+
+def test_file_larger_than_the_memory_limit(tmp_path):
+    source, tree = make_tree(tmp_path / "source", {}), make_tree(tmp_path / "tree", {})
+    with open(source / "huge", "wb") as file:
+        file.seek(160 * MIB)
+        file.write(b"end")
+    options = ("--root", tree, "--durability", "none", "--cache-size", "1MiB")
+    limits = ["prlimit", f"--data={96 * MIB}", f"--stack={MIB}"]
+    assert counts(*options, "import", source, prefix=limits) == (1, 0, 0, 0)
+    assert counts(*options, "import", source, prefix=limits) == (0, 1, 0, 0)
+    assert counts(*options, "export", "/", tmp_path / "target", prefix=limits) == (1, 0, 0, 0)
+    subprocess.run(["cmp", source / "huge", tmp_path / "target" / "huge"], check=True)
+
+
+def test_import_leaves_out_links_and_continues_after_failures(tmp_path):
+    secret = make_tree(tmp_path / "outside", {"secret": b"secret"})
+    name = os.fsdecode(b"not utf-8 \xff\n")
+    source = make_tree(tmp_path / "source", {"ok": b"ok", name: b"odd", "closed": b"x", "locked/f": b"x",
+                                             "taken": b"x", ".path.ovlock": b"lock"})
+    for link, target in (("file", secret / "secret"), ("directory", secret), ("loop", ".")):
+        (source / link).symlink_to(target)
+    os.mkfifo(source / "fifo")
+    (source / "closed").chmod(0)
+    (source / "locked").chmod(0)
+    tree = make_tree(tmp_path / "tree", {"taken/kept": b"kept"})
+    prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
+    result = ragfs("--root", tree, "import", source, prefix=prefix, code=None)
+    assert result.returncode in (PERMISSION, CONFLICT) and "5 ignored, 3 failed" in result.stdout, result
+    assert all(f"/{entry}:" in result.stderr for entry in ("closed", "locked", "taken", "loop", "fifo")), result.stderr
+    assert read_tree(tree) == {"ok": b"ok", name: b"odd", "taken": None, "taken/kept": b"kept"}
+    # The copy must not read its own output, or the open database.
+    for command in (("import", tmp_path, "/copy"), ("import", tree / "taken"), ("export", "/", tree / "new"),
+                    ("export", "/taken", tmp_path)):
+        assert "overlaps" in ragfs("--root", tree, *command, code=USAGE).stderr
+    ragfs("--root", "sqlite:tree.db", "import", ".", cwd=secret)
+    assert ragfs("--root", "sqlite:tree.db", "ls", cwd=secret).stdout == "secret\n"
+
+
+def test_export_stays_inside_its_target(tmp_path):
+    root = f"sqlite:{tmp_path}/tree.db"
+    names = ("ok", "linked/f", "symlink", "hard", "d/1", "d/2", "d/3")
+    ragfs("--root", root, "import", make_tree(tmp_path / "source", dict.fromkeys(names, b"new")))
+    with contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as database, database:
+        database.execute("UPDATE files SET path = '/..' WHERE path = '/d'")
+        for old, new in (("/d/1", "/../escaped"), ("/d/2", "/linked/../../escaped"), ("/d/3", f"/{tmp_path}/escaped")):
+            database.execute("UPDATE files SET path = ? WHERE path = ?", (new, old))
+    outside = make_tree(tmp_path / "outside", {"f": b"old", "g": b"older"})
+    target = make_tree(tmp_path / "target", {})
+    (target / "linked").symlink_to(outside)
+    (target / "symlink").symlink_to(outside / "f")
+    os.link(outside / "g", target / "hard")
+    result = ragfs("--root", root, "export", "/", target, code=None)
+    assert result.returncode != 0 and "/linked: not copied" in result.stderr and "/symlink: not copied" in result.stderr
+    assert read_tree(outside) == {"f": b"old", "g": b"older"} and not list(tmp_path.rglob("escaped"))
+    assert (target / "ok").read_bytes() == (target / "hard").read_bytes() == b"new"
+
+
+def test_export_keeps_modes_and_times_and_dequeues_nothing(tmp_path):
+    tree = make_tree(tmp_path / "tree", {"private/script": b"x"})
+    (tree / "private").chmod(0o700)
+    (tree / "private/script").chmod(0o4700)
+    os.utime(tree / "private/script", ns=(0, 1_000_000_123))
+    mounts = [{"path": "/local", "type": "localfs", "local_dir": str(tree)}, {"path": "/queue", "type": "queuefs"}]
+    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    script = "mkdir /queue/jobs\nwrite /queue/jobs/enqueue job\nexport / target\ncat /queue/jobs/size"
+    result = ragfs("shell", input=script, cwd=tmp_path)
+    assert result.stdout.split()[-1] == "1" and "/queue: ignored" in result.stderr
+    exported = tmp_path / "target/local/private/script"
+    assert (exported.stat().st_mode & 0o7777, exported.stat().st_mtime_ns) == (0o700, 1_000_000_123)
+    assert exported.parent.stat().st_mode & 0o777 == 0o700
+
+
+def test_progress_bar_on_a_terminal(tmp_path):
+    root = f"sqlite:{tmp_path}/tree.db"
+    ragfs("--root", root, "ls")
+    source = make_tree(tmp_path / "source", {"a": b"a", "d/b": b"b"})
+    controller, terminal = os.openpty()
+    os.set_blocking(controller, False)
+    shown = bytearray()
+
+    def shows_bar():
+        with contextlib.suppress(BlockingIOError):
+            shown.extend(os.read(controller, 4096))
+        return b"[            ] importing 0 of 2 (0%)" in shown
+
+    mount = {"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db", "busy_timeout_ms": 300_000}}
+    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
+    with open(controller, "rb"), open(terminal, "wb"), contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as db:
+        with subprocess.Popen([BUILD / "ragfs", "shell"], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                              stderr=terminal, text=True, bufsize=1, env={**os.environ, "TERM": "xterm"}) as shell:
+            shell.stdin.write("stat / --json\n")
+            assert shell.stdout.readline()
+            db.execute("BEGIN IMMEDIATE")  # blocks the import
+            shell.stdin.write(f"import {source}\n")
+            seen = wait_until(shows_bar)
+            db.rollback()
+            assert seen, shown
+            assert shell.communicate()[0] == "imported 2 files (2 B) to /\n"
