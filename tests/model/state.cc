@@ -3,27 +3,9 @@
 #include <cstring>
 #include <utility>
 
+#include "tests/model/breadth_first_search.h"
+
 namespace ragfs::model {
-namespace {
-
-uint64_t hash_bytes(const State& state) {
-  constexpr uint64_t kMultiplier = 0xD6E8FEB86659FD93ULL;
-  const auto* bytes = reinterpret_cast<const unsigned char*>(&state);
-  uint64_t hash = 0x9E3779B97F4A7C15ULL;
-  size_t remaining = sizeof(State);
-  for (; remaining >= 8; remaining -= 8, bytes += 8) {
-    uint64_t word = 0;
-    std::memcpy(&word, bytes, 8);
-    hash = (hash ^ word) * kMultiplier;
-    hash ^= hash >> 32;
-  }
-  uint64_t tail = 0;
-  std::memcpy(&tail, bytes, remaining);
-  hash = (hash ^ tail) * kMultiplier;
-  return hash ^ hash >> 29;
-}
-
-}  // namespace
 
 State initial_state(const Scenario& scenario, bool cached) {
   State state{};

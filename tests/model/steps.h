@@ -24,50 +24,14 @@
 #include <utility>
 #include <vector>
 
+#include "tests/model/breadth_first_search.h"
 #include "tests/model/rule_set.h"
 #include "tests/model/scenario.h"
 #include "tests/model/state.h"
 
 namespace ragfs::model {
 
-// The successors of one state, in a deterministic order.
-class Successors {
- public:
-  explicit Successors(bool with_descriptions) : with_descriptions_(with_descriptions) {}
-
-  void clear() {
-    states.clear();
-    descriptions.clear();
-    stale_at = kNone;
-  }
-  // Appends a copy of `from` for the caller to modify. The reference is valid until the next add().
-  State& add(const State& from) {
-    states.push_back(from);
-    if (with_descriptions_) descriptions.emplace_back();
-    return states.back();
-  }
-  void drop_last() {
-    states.pop_back();
-    if (with_descriptions_) descriptions.pop_back();
-  }
-  // Describes the step to the last state. `format` returns a string and is called only when building a trace.
-  template <class Format>
-  void describe(Format&& format) {
-    if (with_descriptions_) descriptions.back() = std::forward<Format>(format)();
-  }
-  // Records that the step to the last state returned a stale version.
-  void mark_stale() {
-    if (stale_at == kNone) stale_at = states.size() - 1;
-  }
-
-  static constexpr size_t kNone = SIZE_MAX;
-  std::vector<State> states;
-  std::vector<std::string> descriptions;
-  size_t stale_at = kNone;
-
- private:
-  const bool with_descriptions_;
-};
+using Successors = SuccessorList<State>;
 
 class Steps {
  public:
