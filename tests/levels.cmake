@@ -15,7 +15,7 @@ set(integration
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^coherence[.]Full/" "^mooncake_fence[.]" "^contract[.].*/seaweedfs")
+set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/seaweedfs")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/seaweedfs")

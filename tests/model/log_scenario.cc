@@ -1,0 +1,179 @@
+#include "tests/model/log_scenario.h"
+
+#include <algorithm>
+
+namespace ragfs::model::multi_writer {
+namespace {
+
+constexpr Mutation kWriteP{Operation::kWriteP};
+constexpr Mutation kWriteQ{Operation::kWriteQ};
+constexpr Mutation kWriteBelowP{Operation::kWriteBelowP};
+constexpr Mutation kRemoveD{Operation::kRemoveD};
+constexpr Mutation kForeignWrite{Operation::kWriteP, Route::kForeign};
+constexpr Mutation kOutsideWrite{Operation::kWriteP, Route::kOutside};
+
+std::vector<Scenario> one_log_scenarios() {
+  return {
+      {.name = "two_writers", .mutations = {kWriteP, kWriteP}},
+      {.name = "subtree", .mutations = {kRemoveD, kWriteP}},
+      {.name = "listing", .key = Key::kListing, .mutations = {kWriteP, kWriteQ}},
+      {.name = "negative", .key = Key::kAbsence, .mutations = {kWriteBelowP, kRemoveD}},
+      {.name = "flights",
+       .key = Key::kAbsence,
+       .mutations = {kWriteP, kWriteBelowP},
+       .own_fills = false,
+       .flights = true,
+       .must_serve = kJoin},
+      {.name = "crashes", .budget = {.expiries = 1, .lost_replies = 1, .crashes = 1}},
+      {.name = "gaps", .peer_fills = true, .budget = {.expiries = 1, .gaps = 2, .restarts = 1}},
+      {.name = "shared_provider", .mutations = {kWriteP, kWriteP}, .own_fills = false, .peer_fills = true},
+      {.name = "write_through",
+       .mutations = {kWriteP, kWriteP},
+       .own_fills = false,
+       .write_through = true,
+       .budget = {.expiries = 1}},
+  };
+}
+
+std::vector<Scenario> epoch_scenarios() {
+  return {
+      {.name = "flush", .budget = {.flushes = 1, .changes = 1}},
+      {.name = "failover", .own_fills = false, .peer_fills = true, .budget = {.failovers = 1, .changes = 1}},
+      {.name = "failover_write_through",
+       .mutations = {kWriteP, kWriteP},
+       .own_fills = false,
+       .write_through = true,
+       .budget = {.failovers = 1, .changes = 1}},
+      {.name = "no_log", .start = Start::kWithoutLog, .flights = true, .must_serve = kRevalidation},
+      {.name = "log_lost_and_back", .budget = {.changes = 2}, .must_serve = kHit | kRevalidation},
+      {.name = "no_record", .start = Start::kWithoutRecord, .budget = {.changes = 1}},
+  };
+}
+
+std::vector<Scenario> one_host_scenarios() {
+  return {
+      {.name = "ring",
+       .mutations = {kWriteP, kRemoveD},
+       .ring = true,
+       .linearizable = true,
+       .own_fills = false,
+       .peer_fills = true,
+       .write_through = true,
+       .budget = {.gaps = 1}},
+      {.name = "ring_kill", .ring = true, .budget = {.expiries = 2, .crashes = 2, .gaps = 1, .restarts = 1}},
+      {.name = "foreign_ring",
+       .mutations = {kForeignWrite, kForeignWrite},
+       .ring = true,
+       .peer_fills = true,
+       .budget = {.restarts = 1}},
+      {.name = "foreign_write_through",
+       .mutations = {kForeignWrite, kWriteP},
+       .ring = true,
+       .own_fills = false,
+       .write_through = true},
+      {.name = "inotify",
+       .mutations = {kOutsideWrite, kWriteP},
+       .ring = true,
+       .peer_fills = true,
+       .write_through = true},
+  };
+}
+
+std::vector<Scenario> full_scenarios() {
+  return {
+      {.name = "three_writers",
+       .mutations = {kWriteP, kWriteP, kRemoveD},
+       .own_fills = false,
+       .peer_fills = true,
+       .write_through = true,
+       .full = true},
+      {.name = "log_faults",
+       .mutations = {kWriteP, kRemoveD},
+       .own_fills = false,
+       .peer_fills = true,
+       .write_through = true,
+       .budget = {.expiries = 1, .lost_replies = 1, .crashes = 1, .gaps = 1},
+       .full = true},
+      {.name = "two_changes",
+       .mutations = {kWriteP, kWriteP},
+       .own_fills = false,
+       .write_through = true,
+       .budget = {.changes = 2},
+       .full = true},
+      {.name = "all_faults",
+       .flights = true,
+       .write_through = true,
+       .budget = {.expiries = 1,
+                  .lost_replies = 1,
+                  .crashes = 1,
+                  .gaps = 1,
+                  .restarts = 1,
+                  .flushes = 1,
+                  .failovers = 1,
+                  .changes = 1},
+       .must_serve = kHit | kJoin | kRevalidation,
+       .full = true},
+      {.name = "ring_faults",
+       .mutations = {kWriteP, kForeignWrite},
+       .ring = true,
+       .own_fills = false,
+       .peer_fills = true,
+       .write_through = true,
+       .budget = {.expiries = 1, .crashes = 1, .gaps = 1},
+       .full = true},
+  };
+}
+
+constexpr Experiment kExperiments[] = {
+    {Rule::kCommitWait, "commit_wait", "two_writers"},
+    {Rule::kWaitAgain, "wait_again", "crashes"},
+    {Rule::kWriterChecksEpoch, "writer_checks_epoch", "failover"},
+    {Rule::kParentListing, "parent_listing", "listing"},
+    {Rule::kWriteThroughAlone, "write_through_alone", "write_through"},
+    {Rule::kWriteThroughSameEpoch, "write_through_same_epoch", "failover_write_through"},
+    {Rule::kWriteThroughNoMark, "write_through_no_mark", "foreign_write_through"},
+    {Rule::kReadLease, "read_lease", "two_writers"},
+    {Rule::kLeaseFromSend, "lease_from_send", "two_writers"},
+    {Rule::kBypassOpenIntent, "bypass_open_intent", "two_writers"},
+    {Rule::kStampCheck, "stamp_check", "shared_provider"},
+    {Rule::kSubtreeCheck, "subtree_check", "subtree"},
+    {Rule::kBothRecords, "both_records", "negative"},
+    {Rule::kStampBeforeRead, "stamp_before_read", "two_writers"},
+    {Rule::kJoinChecksRecords, "join_checks_records", "flights"},
+    {Rule::kNoHitWithoutLog, "no_hit_without_log", "no_log"},
+    {Rule::kNoJoinWithoutLog, "no_join_without_log", "no_log"},
+    {Rule::kExpiryInLog, "expiry_in_log", "crashes"},
+    {Rule::kExpiryInvalidates, "expiry_invalidates", "crashes"},
+    {Rule::kGapRaisesFloor, "gap_raises_floor", "gaps"},
+    {Rule::kGapLearnsIntents, "gap_learns_intents", "gaps"},
+    {Rule::kLogId, "log_id", "flush"},
+    {Rule::kLogIncarnation, "log_incarnation", "failover"},
+    {Rule::kEpochWait, "epoch_wait", "failover"},
+    {Rule::kReaderChecksEpoch, "reader_checks_epoch", "failover"},
+    {Rule::kActiveEpochOnly, "active_epoch_only", "log_lost_and_back"},
+    {Rule::kEntryEpoch, "entry_epoch", "failover"},
+    {Rule::kNoLeaseWithoutRecord, "no_lease_without_record", "no_record"},
+    {Rule::kLockBeforeProbe, "lock_before_probe", "foreign_ring"},
+    {Rule::kForeignWriterWaits, "foreign_writer_waits", "foreign_ring"},
+    {Rule::kLapseRaisesFloor, "lapse_raises_floor", "foreign_ring"},
+    {Rule::kFreshPosition, "fresh_position", "inotify"},
+};
+
+}  // namespace
+
+std::span<const Scenario> scenarios() {
+  static const std::vector<Scenario> all = [] {
+    std::vector<Scenario> list;
+    for (const auto& group : {one_log_scenarios(), epoch_scenarios(), one_host_scenarios(), full_scenarios()}) {
+      list.insert(list.end(), group.begin(), group.end());
+    }
+    return list;
+  }();
+  return all;
+}
+
+const Scenario& find_scenario(std::string_view name) { return *std::ranges::find(scenarios(), name, &Scenario::name); }
+
+std::span<const Experiment> experiments() { return kExperiments; }
+
+}  // namespace ragfs::model::multi_writer
