@@ -9,6 +9,14 @@ install(TARGETS ragfs_openviking OPTIONAL)  # optional because ./run does not bu
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
 install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
+# deploy/README.md describes these files. systemd reads lib/ even on systems whose libraries are in another directory.
+install(FILES deploy/alerts.yml deploy/dashboard.json DESTINATION ${CMAKE_INSTALL_DATADIR}/ragfs)
+if(RAGFS_HAVE_SERVER)
+  install(FILES deploy/ragfs.yaml DESTINATION ${CMAKE_INSTALL_DATADIR}/ragfs)
+  install(FILES deploy/ragfs.service DESTINATION lib/systemd/system)
+  install(FILES deploy/sysusers.conf DESTINATION lib/sysusers.d RENAME ragfs.conf)
+endif()
+
 # The library and its CMake package (docs/embedding.md). ./run does not build the library either.
 include(CMakePackageConfigHelpers)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/ragfs)

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Installs the integration test dependencies that Debian does not package. Does nothing when they are up to date.
+# Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [servers] [venv]     (default: both)
+#   scripts/install_test_tools.sh [servers] [venv] [prometheus]     (default: all)
 #
-#   servers  build/servers: test servers from conda-forge; needs micromamba, mamba or conda on the PATH
-#   venv     build/venv: the Python packages in tests/requirements.txt, including the cache engines
+#   servers     build/servers: test servers from conda-forge; needs micromamba, mamba or conda on the PATH
+#   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
+#   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -41,13 +42,31 @@ install_venv() {
   echo "$digest" >"$marker"
 }
 
+# The packages are only unpacked, because installing them would start a service that listens on all addresses.
+install_prometheus() {
+  local marker=build/prometheus/packages.txt packages=(prometheus) file
+  if [[ -f $marker ]] || type -P prometheus promtool >/dev/null; then return; fi
+  # Since Debian 13, promtool is a separate package.
+  if [[ $(LC_ALL=C apt-cache policy promtool) == *'Candidate: '[0-9]* ]]; then packages+=(promtool); fi
+  echo "Unpacking Debian's ${packages[*]} into build/prometheus"
+  rm -rf build/prometheus
+  mkdir build/prometheus
+  (cd build/prometheus && apt-get -qq download "${packages[@]}") ||
+    die "cannot download ${packages[*]}. Run 'apt-get update', or put prometheus and promtool on the PATH."
+  for file in build/prometheus/*.deb; do
+    dpkg-deb --extract "$file" build/prometheus
+    rm "$file"
+  done
+  echo "${packages[*]}" >"$marker"
+}
+
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
-(($#)) || set -- servers venv
+(($#)) || set -- servers venv prometheus
 for part in "$@"; do
   case $part in
-    servers | venv) "install_$part" ;;
-    *) die "unknown argument '$part'; expected 'servers' or 'venv'" ;;
+    servers | venv | prometheus) "install_$part" ;;
+    *) die "unknown argument '$part'; expected 'servers', 'venv' or 'prometheus'" ;;
   esac
 done

@@ -4,12 +4,10 @@
 
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "openviking/client/metrics_endpoint.h"
 #include "openviking/client/module_log.h"
 #include "ragfs/base/features.h"
-#include "ragfs/build_config.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/instance.h"
 #include "ragfs/runtime/metrics_page.h"
@@ -18,20 +16,13 @@ namespace ragfs::openviking {
 
 MetricsPage collect_metrics(const Instance& instance) {
   MetricsPage page;
-  page.gauge("ragfs_build_info", "Version of the module.", 1, {{"version", RAGFS_VERSION}});
-  const std::vector<MountOperations> mounts = instance.operations();
-  page.gauge("ragfs_mounts", "Number of mounts.", static_cast<double>(mounts.size()));
-  const LockReport locks = instance.locks().leases().report();
-  page.gauge("ragfs_lock_active", "Path-lock leases currently held.", static_cast<double>(locks.active));
-  page.gauge("ragfs_lock_waiting", "Callers waiting for a path lock.", static_cast<double>(locks.waiting));
-  page.counter("ragfs_lock_conflicts_total", "Path-lock requests that failed because of a conflict.",
-               static_cast<double>(locks.conflicts_total));
-  page.counter("ragfs_lock_stale_removed_total", "Expired path-lock tokens that were removed.",
-               static_cast<double>(locks.stale_removed));
+  add_instance_metrics(page, instance, instance.cache_report());
   add_health_metrics(page, instance.health().report());
-  add_cache_metrics(page, instance.cache_report());
-  add_operation_metrics(page, mounts);
-  add_s3_metrics(page, instance.backends());
+  const LockReport locks = instance.locks().leases().report();
+  page.add("ragfs_lock_active", static_cast<double>(locks.active));
+  page.add("ragfs_lock_waiting", static_cast<double>(locks.waiting));
+  page.add("ragfs_lock_conflicts_total", static_cast<double>(locks.conflicts_total));
+  page.add("ragfs_lock_stale_removed_total", static_cast<double>(locks.stale_removed));
   return page;
 }
 

@@ -89,15 +89,13 @@ HealthReport parse_components(const Json& components) {
 }
 
 void add_health_metrics(MetricsPage& page, const HealthReport& report) {
-  page.begin_family("ragfs_mount_up", MetricsPage::Type::gauge, "0 while the mount is down.");
   for (const ComponentHealth& component : report.components) {
     const double up = component.state == HealthState::down ? 0 : 1;
-    if (component.kind == ComponentKind::mount) page.sample({{"mount", component.name}}, up);
-  }
-  page.begin_family("ragfs_cache_provider_up", MetricsPage::Type::gauge, "0 while the provider is down.");
-  for (const ComponentHealth& component : report.components) {
-    const double up = component.state == HealthState::down ? 0 : 1;
-    if (component.kind == ComponentKind::provider) page.sample({{"provider", component.name}}, up);
+    if (component.kind == ComponentKind::mount) {
+      page.add("ragfs_mount_up", up, {{"mount", component.name}});
+    } else if (component.kind == ComponentKind::provider) {
+      page.add("ragfs_cache_provider_up", up, {{"provider", component.name}});
+    }
   }
 }
 

@@ -322,9 +322,9 @@ TEST_F(InstanceTest, MetricsReportCacheDiskState) {
   };
   const std::string fenced = "ragfs_store_disk_fenced{dir=\"" + disk + "\"}";
   EXPECT_EQ(value(fenced), 0);
-  EXPECT_GT(value("ragfs_store_disk_recovery_ns"), 0);
+  EXPECT_GT(value("ragfs_store_disk_recovery_seconds"), 0);
   EXPECT_EQ(value("ragfs_store_disk_checks_total"), 0);
-  EXPECT_EQ(value("ragfs_store_disk_check_ns_total"), 0);
+  EXPECT_EQ(value("ragfs_store_disk_check_seconds_total"), 0);
   std::ofstream(disk + "/DRAIN").close();
   const Deadline deadline = Deadline::in_ms(20'000);
   const std::string drained = "ragfs_store_disk_drained{dir=\"" + disk + "\"}";

@@ -7,38 +7,79 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/s3_stats.h"
+#include "ragfs/build_config.h"
+#include "ragfs/fs/utf8.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs {
 namespace {
 
+// Returns the second cell of each table row of the form "| `NAME{LABELS}` | HELP |", by name. The labels are optional.
+std::map<std::string_view, std::string_view> parse_help_texts(std::string_view text) {
+  constexpr std::string_view kRow = "\n| `";
+  constexpr std::string_view kNextCell = " | ";
+  std::map<std::string_view, std::string_view> help;
+  for (size_t at = text.find(kRow); at != std::string_view::npos; at = text.find(kRow)) {
+    text.remove_prefix(at + kRow.size());
+    const std::string_view row = text.substr(0, text.find('\n'));
+    const size_t name_end = row.find(kNextCell);
+    if (name_end == std::string_view::npos) continue;
+    const std::string_view rest = row.substr(name_end + kNextCell.size());
+    help.emplace(row.substr(0, row.find_first_of("{`")), rest.substr(0, rest.find(" |")));
+  }
+  return help;
+}
+
+// Prometheus rejects the whole page if a label is not UTF-8, and paths may be any bytes. Invalid bytes become %XX
+// instead of U+FFFD, so that two such paths remain distinct series.
+std::string to_label_value(std::string_view text) {
+  std::string out;
+  while (!text.empty()) {
+    const auto first_byte = static_cast<unsigned char>(text.front());
+    const char32_t code = take_code_point(text);
+    if (code > kMaxCodePoint) {
+      out += fmt::format("%{:02X}", first_byte);
+    } else {
+      append_utf8(out, code);
+    }
+  }
+  return out;
+}
+
 prometheus::ClientMetric& add_series(prometheus::MetricFamily& family, const MetricsPage::Labels& labels) {
   prometheus::ClientMetric& series = family.metric.emplace_back();
-  for (const auto& [name, value] : labels) series.label.push_back({name, value});
+  for (const auto& [name, value] : labels) series.label.push_back({name, to_label_value(value)});
   return series;
 }
 
-// Providers list the samples of one family next to each other. The metrics of the disk tier and of the near cache are
-// reported through the provider too, but are exported under their own prefixes.
+// The cache and its providers count time in whole units, as in "check_ns_total". Prometheus requires seconds.
+void add_in_base_unit(MetricsPage& page, std::string name, double value, const MetricsPage::Labels& labels) {
+  constexpr std::pair<std::string_view, double> kUnitsPerSecond[] = {{"_ns", 1e9}, {"_us", 1e6}, {"_ms", 1e3}};
+  const size_t unit_end = name.ends_with("_total") ? name.rfind('_') : name.size();
+  for (const auto& [unit, per_second] : kUnitsPerSecond) {
+    if (!std::string_view(name).substr(0, unit_end).ends_with(unit)) continue;
+    name.replace(unit_end - unit.size(), unit.size(), "_seconds");
+    value /= per_second;
+    break;
+  }
+  page.add(name, value, labels);
+}
+
+// The metrics of the disk tier and of the near cache are reported through the provider too, but are exported under
+// their own prefixes.
 void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& metrics) {
-  std::string last;
   for (const ProviderMetric& metric : metrics) {
     const std::string prefix = metric.name.starts_with("disk_")   ? "ragfs_store_"
                                : metric.name.starts_with("near_") ? "ragfs_cache_"
                                                                   : "ragfs_cache_provider_";
-    const std::string name = prefix + metric.name;
-    if (name != last) {
-      page.begin_family(name, name.ends_with("_total") ? MetricsPage::Type::counter : MetricsPage::Type::gauge,
-                        "Cache provider: " + metric.name + ".");
-    }
-    last = name;
-    page.sample(metric.labels, metric.value);
+    add_in_base_unit(page, prefix + metric.name, metric.value, metric.labels);
   }
 }
 
 // Converts the histogram to cumulative buckets with bounds in seconds. Each bucket is a Prometheus series, so only
 // every second bound is exported. The last bucket has no bound; it is included in +Inf.
-void add_latency(MetricsPage& page, const MetricsPage::Labels& labels, const LatencySnapshot& latency) {
+void add_latency(MetricsPage& page, std::string_view name, const MetricsPage::Labels& labels,
+                 const LatencySnapshot& latency) {
   std::vector<MetricsPage::Bucket> buckets;
   uint64_t count = 0;
   for (size_t i = 0; i < kLatencyBuckets; ++i) {
@@ -47,78 +88,74 @@ void add_latency(MetricsPage& page, const MetricsPage::Labels& labels, const Lat
       buckets.push_back({static_cast<double>(latency_bucket_bound_ns(i)) / 1e9, count});
     }
   }
-  page.histogram(labels, buckets, count, static_cast<double>(latency.sum_ns) / 1e9);
-}
-
-void add_cache_latencies(MetricsPage& page, const CacheReport& report) {
-  std::string last;
-  std::vector<CacheLatency> sorted = report.latencies;
-  std::ranges::stable_sort(sorted, {}, &CacheLatency::name);  // groups them by family
-  for (const CacheLatency& latency : sorted) {
-    const std::string name = fmt::format("ragfs_cache_{}_latency_seconds", latency.name);
-    if (name != last) page.begin_family(name, MetricsPage::Type::histogram, "Cache: latency of " + latency.name + ".");
-    last = name;
-    MetricsPage::Labels labels = {{"provider", report.provider}};
-    if (!latency.mount.empty()) labels.emplace_back("mount", latency.mount);
-    add_latency(page, labels, latency.histogram);
-  }
+  page.add_histogram(name, labels, buckets, count, static_cast<double>(latency.sum_ns) / 1e9);
 }
 
 // Counts of mounts that have been unmounted appear under mount="", so that the sum never decreases.
 void add_cache_counters(MetricsPage& page, const CacheReport& report) {
   for (size_t i = 0; i < report.counters.size(); ++i) {
-    const auto& [name, value] = report.counters[i];
-    page.begin_family(fmt::format("ragfs_cache_{}_total", name), MetricsPage::Type::counter,
-                      fmt::format("Cache: {}.", name));
+    const std::string name = fmt::format("ragfs_cache_{}_total", report.counters[i].first);
+    const uint64_t total = report.counters[i].second;
     // The per-mount counters come first, in the same order in the totals and in each mount. The rest have only a total.
     if (report.mounts.empty() || i >= report.mounts[0].counters.size()) {
-      page.sample({{"provider", report.provider}}, static_cast<double>(value));
+      add_in_base_unit(page, name, static_cast<double>(total), {{"provider", report.provider}});
       continue;
     }
-    uint64_t unmounted = value;
+    uint64_t unmounted = total;
     for (const CacheMountReport& mount : report.mounts) {
       const uint64_t count = mount.counters[i].second;
       unmounted -= std::min(unmounted, count);
-      page.sample({{"provider", report.provider}, {"mount", mount.path}}, static_cast<double>(count));
+      page.add(name, static_cast<double>(count), {{"provider", report.provider}, {"mount", mount.path}});
     }
-    if (unmounted != 0) page.sample({{"provider", report.provider}, {"mount", ""}}, static_cast<double>(unmounted));
+    if (unmounted != 0) page.add(name, static_cast<double>(unmounted), {{"provider", report.provider}, {"mount", ""}});
+  }
+}
+
+// Omits operations that were never called.
+void add_operation_metrics(MetricsPage& page, const MountOperations& mount) {
+  for (const OperationSnapshot& stats : mount.operations) {
+    if (stats.count == 0) continue;
+    const MetricsPage::Labels labels = {{"mount", mount.path},
+                                        {"operation", std::string(operation_name(stats.operation))}};
+    page.add("ragfs_operations_total", static_cast<double>(stats.count), labels);
+    page.add("ragfs_operation_errors_total", static_cast<double>(stats.errors), labels);
+    // Fast operations are sampled. The histogram covers only the timed calls, so its count is not `stats.count`.
+    if (stats.timed == 0) continue;
+    add_latency(page, "ragfs_operation_duration_seconds", labels,
+                {.count = stats.timed, .sum_ns = stats.avg_ns * stats.timed, .buckets = stats.buckets});
   }
 }
 
 }  // namespace
 
-MetricsPage::MetricsPage() = default;
+MetricsPage::MetricsPage() : help_(parse_help_texts(metrics_reference())) {}
 MetricsPage::MetricsPage(MetricsPage&&) noexcept = default;
 MetricsPage::~MetricsPage() = default;
 
-void MetricsPage::counter(std::string_view name, std::string_view help, double value) {
-  begin_family(name, Type::counter, help);
-  sample({}, value);
+prometheus::MetricFamily& MetricsPage::family(std::string_view name) {
+  if (const auto found = positions_.find(name); found != positions_.end()) return families_[found->second];
+  positions_.emplace(name, families_.size());
+  prometheus::MetricFamily& created = families_.emplace_back();
+  created.name = name;
+  if (const auto found = help_.find(name); found != help_.end()) created.help = found->second;
+  std::erase(created.help, '`');
+  return created;
 }
 
-void MetricsPage::gauge(std::string_view name, std::string_view help, double value, const Labels& labels) {
-  begin_family(name, Type::gauge, help);
-  sample(labels, value);
-}
-
-void MetricsPage::begin_family(std::string_view name, Type type, std::string_view help) {
-  prometheus::MetricFamily& family = families_.emplace_back();
-  family.name = name;
-  family.help = help;
-  family.type = type == Type::counter ? prometheus::MetricType::Counter
-                : type == Type::gauge ? prometheus::MetricType::Gauge
-                                      : prometheus::MetricType::Histogram;
-}
-
-void MetricsPage::sample(const Labels& labels, double value) {
-  prometheus::ClientMetric& series = add_series(families_.back(), labels);
+void MetricsPage::add(std::string_view name, double value, const Labels& labels) {
+  prometheus::MetricFamily& target = family(name);
+  target.type = name.ends_with("_total") ? prometheus::MetricType::Counter : prometheus::MetricType::Gauge;
+  prometheus::ClientMetric& series = add_series(target, labels);
   // The family's type selects the field that is serialized.
   series.counter.value = value;
   series.gauge.value = value;
 }
 
-void MetricsPage::histogram(const Labels& labels, std::span<const Bucket> buckets, uint64_t count, double sum) {
-  prometheus::ClientMetric::Histogram& histogram = add_series(families_.back(), labels).histogram;
+void MetricsPage::add_histogram(std::string_view name, const Labels& labels, std::span<const Bucket> buckets,
+                                uint64_t count, double sum) {
+  prometheus::MetricFamily& target = family(name);
+  target.type = prometheus::MetricType::Histogram;
+  prometheus::ClientMetric::Histogram& histogram = add_series(target, labels).histogram;
   histogram.sample_count = count;
   histogram.sample_sum = sum;
   for (const Bucket& bucket : buckets) histogram.bucket.push_back({bucket.cumulative_count, bucket.upper_bound});
@@ -126,98 +163,62 @@ void MetricsPage::histogram(const Labels& labels, std::span<const Bucket> bucket
 
 std::string MetricsPage::text() const { return prometheus::TextSerializer().Serialize(families_); }
 
+void add_instance_metrics(MetricsPage& page, const Instance& instance, const CacheReport& cache) {
+  page.add("ragfs_build_info", 1, {{"version", RAGFS_VERSION}});
+  add_process_metrics(page);
+  const std::vector<MountOperations> mounts = instance.operations();
+  page.add("ragfs_mounts", static_cast<double>(mounts.size()));
+  for (const MountOperations& mount : mounts) add_operation_metrics(page, mount);
+  add_cache_metrics(page, cache);
+  add_s3_metrics(page, instance.backends());
+}
+
 void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
-  page.gauge("ragfs_cache_enabled", "1 while the cache is in use.", report.configured && report.on ? 1 : 0);
+  page.add("ragfs_cache_enabled", report.configured && report.on ? 1 : 0);
   if (!report.configured) return;
-  page.gauge("ragfs_cache_provider_info", "The cache provider.", 1, {{"provider", report.provider}});
-  page.gauge("ragfs_cache_breaker_open", "1 while the circuit breaker blocks calls to the provider.",
-             report.state == "open" || report.state == "probing" ? 1 : 0);
-  page.gauge("ragfs_cache_active", "1 while objects may be served; 0 when bypassed, superseded or closed.",
-             report.availability == "active" ? 1 : 0);
-  page.gauge("ragfs_cache_inflight_active", "Backend reads that other callers can share.",
-             static_cast<double>(report.inflight_active));
-  page.gauge("ragfs_cache_retry_pending", "Failed deletes that wait for a retry.",
-             static_cast<double>(report.retry_pending));
+  page.add("ragfs_cache_provider_info", 1, {{"provider", report.provider}});
+  page.add("ragfs_cache_breaker_open", report.state == "open" || report.state == "probing" ? 1 : 0);
+  page.add("ragfs_cache_active", report.availability == "active" ? 1 : 0);
+  page.add("ragfs_cache_inflight_active", static_cast<double>(report.inflight_active));
+  page.add("ragfs_cache_retry_pending", static_cast<double>(report.retry_pending));
   add_cache_counters(page, report);
-  page.begin_family("ragfs_cache_provider_errors_total", MetricsPage::Type::counter,
-                    "Failed calls to the provider, by kind.");
   for (const auto& [kind, count] : report.provider_errors) {
-    page.sample({{"provider", report.provider}, {"kind", std::string(kind)}}, static_cast<double>(count));
+    page.add("ragfs_cache_provider_errors_total", static_cast<double>(count),
+             {{"provider", report.provider}, {"kind", kind}});
   }
-  add_cache_latencies(page, report);
+  for (const CacheLatency& latency : report.latencies) {
+    MetricsPage::Labels labels = {{"provider", report.provider}};
+    if (!latency.mount.empty()) labels.emplace_back("mount", latency.mount);
+    add_latency(page, fmt::format("ragfs_cache_{}_latency_seconds", latency.name), labels, latency.histogram);
+  }
   add_provider_metrics(page, report.provider_metrics);
 }
 
-void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>& mounts) {
-  struct Family {
-    const char* name;
-    const char* help;
-    uint64_t OperationSnapshot::* value;
-  };
-  const auto labels = [](const MountOperations& mount, const OperationSnapshot& stats) {
-    return MetricsPage::Labels{{"mount", mount.path}, {"operation", std::string(operation_name(stats.operation))}};
-  };
-  for (const Family& family :
-       {Family{"ragfs_operations_total", "Calls by mount and operation.", &OperationSnapshot::count},
-        Family{"ragfs_operation_errors_total", "Failed calls by mount and operation.", &OperationSnapshot::errors}}) {
-    page.begin_family(family.name, MetricsPage::Type::counter, family.help);
-    for (const MountOperations& mount : mounts) {
-      for (const OperationSnapshot& stats : mount.operations) {
-        if (stats.count != 0) page.sample(labels(mount, stats), static_cast<double>(stats.*family.value));
-      }
-    }
-  }
-  page.begin_family("ragfs_operation_duration_seconds", MetricsPage::Type::histogram,
-                    "Duration of calls by mount and operation.");
-  for (const MountOperations& mount : mounts) {
-    for (const OperationSnapshot& stats : mount.operations) {
-      // Fast operations are sampled. The histogram covers only the timed calls, so its count is not `stats.count`.
-      if (stats.timed == 0) continue;
-      add_latency(page, labels(mount, stats),
-                  {.count = stats.timed, .sum_ns = stats.avg_ns * stats.timed, .buckets = stats.buckets});
-    }
-  }
-}
-
 void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts) {
-  std::vector<std::pair<std::string, const s3::S3Stats*>> stores;  // by mount path
   for (const MountedBackend& mount : mounts) {
-    if (const s3::S3Stats* const stats = s3_stats_of(*mount.backend)) stores.emplace_back(mount.path, stats);
-  }
-  if (stores.empty()) return;
-  const auto sample = [&](const std::string& mount, std::string_view kind, const std::atomic<uint64_t>& count) {
-    page.sample({{"mount", mount}, {"kind", std::string(kind)}}, static_cast<double>(count.load()));
-  };
-  const auto per_mount = [&](const char* name, const char* help, std::atomic<uint64_t> s3::S3Stats::* count) {
-    page.begin_family(name, MetricsPage::Type::counter, help);
-    for (const auto& [mount, stats] : stores) {
-      page.sample({{"mount", mount}}, static_cast<double>((stats->*count).load()));
-    }
-  };
-  page.begin_family("ragfs_s3_requests_total", MetricsPage::Type::counter, "S3 requests by kind, including retries.");
-  for (const auto& [mount, stats] : stores) {
-    for (size_t i = 0; i < s3::kS3CallCount; ++i) sample(mount, s3::kS3CallNames[i], stats->requests[i]);
-  }
-  per_mount("ragfs_s3_retries_total", "Retried S3 requests.", &s3::S3Stats::retries);
-  page.begin_family("ragfs_s3_errors_total", MetricsPage::Type::counter, "Failed S3 requests by cause.");
-  for (const auto& [mount, stats] : stores) {
-    sample(mount, "throttled", stats->throttled);
-    sample(mount, "server", stats->server_errors);
-    sample(mount, "denied", stats->denied);
-    sample(mount, "unreachable", stats->unreachable);
-    sample(mount, "lost", stats->lost);
-    sample(mount, "stalled", stats->stalled);
-  }
-  per_mount("ragfs_s3_sent_bytes_total", "Bytes of S3 request bodies.", &s3::S3Stats::sent_bytes);
-  per_mount("ragfs_s3_received_bytes_total", "Bytes of S3 response bodies.", &s3::S3Stats::received_bytes);
-  page.begin_family("ragfs_s3_request_duration_seconds", MetricsPage::Type::histogram,
-                    "Duration of S3 requests by kind.");
-  for (const auto& [mount, stats] : stores) {
+    const s3::S3Stats* const stats = s3_stats_of(*mount.backend);
+    if (stats == nullptr) continue;
+    const auto count = [&](std::string_view name, const std::atomic<uint64_t>& counter, std::string_view kind = "") {
+      MetricsPage::Labels labels = {{"mount", mount.path}};
+      if (!kind.empty()) labels.emplace_back("kind", kind);
+      page.add(name, static_cast<double>(counter.load()), labels);
+    };
     for (size_t i = 0; i < s3::kS3CallCount; ++i) {
+      count("ragfs_s3_requests_total", stats->requests[i], s3::kS3CallNames[i]);
       const LatencySnapshot latency = stats->latencies[i].snapshot();
       if (latency.count == 0) continue;
-      add_latency(page, {{"mount", mount}, {"kind", std::string(s3::kS3CallNames[i])}}, latency);
+      add_latency(page, "ragfs_s3_request_duration_seconds",
+                  {{"mount", mount.path}, {"kind", std::string(s3::kS3CallNames[i])}}, latency);
     }
+    count("ragfs_s3_retries_total", stats->retries);
+    count("ragfs_s3_errors_total", stats->throttled, "throttled");
+    count("ragfs_s3_errors_total", stats->server_errors, "server");
+    count("ragfs_s3_errors_total", stats->denied, "denied");
+    count("ragfs_s3_errors_total", stats->unreachable, "unreachable");
+    count("ragfs_s3_errors_total", stats->lost, "lost");
+    count("ragfs_s3_errors_total", stats->stalled, "stalled");
+    count("ragfs_s3_sent_bytes_total", stats->sent_bytes);
+    count("ragfs_s3_received_bytes_total", stats->received_bytes);
   }
 }
 

@@ -41,7 +41,7 @@ class Server:
             "storage:\n  agfs:\n    mounts:\n"
             f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
             f"      - {{path: /memfs, type: memfs}}\n{mounts}"
-            f"    cache: {cache}\nserver:\n{lines}")
+            f"    cache: {cache}\nserver:\n{lines}", errors="surrogateescape")
         arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")
         self.process = subprocess.Popen(

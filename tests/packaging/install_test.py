@@ -114,7 +114,9 @@ def test_installed_build_works(tmp_path):
     package = {file for file in files if file.startswith((f"{lib}/libragfs.so.", f"{lib}/cmake/ragfs/ragfsTargets"))}
     assert files - package == {"bin/ragfs", f"{lib}/libragfs.so", f"{lib}/libragfs_openviking.so", *headers,
                                f"{lib}/cmake/ragfs/ragfsConfig.cmake", f"{lib}/cmake/ragfs/ragfsConfigVersion.cmake",
-                               "share/man/man1/ragfs.1", *completions.values()}
+                               "share/man/man1/ragfs.1", *completions.values(), "lib/systemd/system/ragfs.service",
+                               "lib/sysusers.d/ragfs.conf", "share/ragfs/ragfs.yaml", "share/ragfs/alerts.yml",
+                               "share/ragfs/dashboard.json"}
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
     assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
                                                              "mooncake_host.py", "mooncake_adapter.py"}

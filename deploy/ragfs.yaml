@@ -1,0 +1,12 @@
+# A configuration for ragfs.service. Copy it to /etc/ragfs/ragfs.yaml. `ragfs config keys` describes all settings.
+storage:
+  agfs:
+    mounts:
+      - {path: /, type: localfs, local_dir: /var/lib/ragfs/data}
+    cache:
+      provider: embedded
+      state_dir: /var/lib/ragfs/state
+server:
+  # Without tokens, every user of this machine can read and change the files. Other addresses require tokens.
+  address: 127.0.0.1:8080
+  # tokens_file: /etc/ragfs/tokens

@@ -1,0 +1,94 @@
+"""The files in deploy/: the alert rules and the dashboard with a real Prometheus, and the systemd service."""
+
+import json
+import math
+import re
+import subprocess
+import uuid
+
+import pytest
+
+from prometheus_server import PrometheusServer, prometheus_tool
+from ragfs_server import Server
+from s3_test import KEY, SECRET, minio  # noqa: F401: a fixture
+from support import BUILD, ROOT, run, wait_until
+
+pytestmark = pytest.mark.integration
+
+DEPLOY = ROOT / "deploy"
+
+
+def test_every_alert_fires_and_resolves():
+    run([prometheus_tool("promtool"), "test", "rules", DEPLOY / "alerts_test.yml"])
+    alerts = set(re.findall(r"- alert: (\w+)", (DEPLOY / "alerts.yml").read_text()))
+    assert alerts and alerts == set(re.findall(r"- alertname: (\w+)", (DEPLOY / "alerts_test.yml").read_text()))
+
+
+def dashboard_queries(prometheus) -> list[str]:
+    """Returns the panels' queries with Grafana's variables set to "All"."""
+    dashboard = json.loads((DEPLOY / "dashboard.json").read_text())
+    values = {"__rate_interval": "5m"}
+
+    def expand(text):
+        return re.sub(r"\$(\w+)", lambda match: values[match[1]], text)
+
+    for variable in dashboard["templating"]["list"]:
+        if variable["type"] == "query":
+            selector, label = re.fullmatch(r"label_values\((.*), (\w+)\)", expand(variable["query"])).groups()
+            values[variable["name"]] = "|".join(prometheus.api(f"label/{label}/values", {"match[]": selector}))
+    panels = [panel for panel in dashboard["panels"] if panel["type"] != "row"]
+    assert all(panel["targets"] for panel in panels)
+    return [expand(target["expr"]) for panel in panels for target in panel["targets"]]
+
+
+def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):  # noqa: F811
+    (tmp_path / "disk").mkdir()
+    on_disk = {"embedded": {"disk": {"directories": [f"{tmp_path}/disk"], "min_free_bytes": 0}}}
+    in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]}}
+    s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
+          "secret_access_key_env": "SECRET"}
+    with (Server(cache=json.dumps(on_disk), environment={"SECRET": SECRET},
+                 mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n") as first,
+          Server(cache=json.dumps(in_redis)) as second,
+          PrometheusServer(f"127.0.0.1:{first.port}", f"127.0.0.1:{second.port}") as prometheus):
+        assert wait_until(lambda: len(prometheus.query("ragfs_build_info")) == 2)
+        rules = prometheus.api("rules")["groups"][0]["rules"]
+        # A rule with a misspelled name would never fire, although its unit test passes.
+        empty = {name for rule in rules for name in re.findall(r"\b(?:ragfs|process)_\w+", rule["query"])}
+        empty.update(dashboard_queries(prometheus))
+        assert len(empty) > 40
+
+        def every_query_has_data():
+            name = uuid.uuid4().hex
+            assert first.request("PUT", f"/api/v1/files?path=/s3/{name}", b"x")[0] == 200
+            # The cache has not seen this directory, so the first read is a miss.
+            (second.data / name).mkdir()
+            (second.data / name / "f").write_text("x")
+            for _ in range(2):
+                assert second.request("GET", f"/api/v1/files?path=/local/{name}/f")[0] == 200
+            empty.difference_update([query for query in empty if any(
+                math.isfinite(float(sample["value"][1])) for sample in prometheus.query(query))])
+            return not empty
+
+        assert wait_until(every_query_has_data), empty
+        assert wait_until(lambda: all(rule["health"] == "ok" and not rule["alerts"]
+                                      for rule in prometheus.api("rules")["groups"][0]["rules"]))
+
+
+def test_service_is_valid_and_hardened(tmp_path):
+    text = (DEPLOY / "ragfs.service").read_text()
+    unit = tmp_path / "ragfs.service"
+    unit.write_text(re.sub(r"^(Exec\w+)=ragfs ", rf"\1={BUILD}/ragfs ", text, flags=re.MULTILINE))
+    # An unknown key is only a warning.
+    verified = subprocess.run(["systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit],
+                              capture_output=True, text=True, check=False)
+    assert verified.returncode == 0 and "ragfs.service" not in verified.stderr, verified.stderr
+    run(["systemd-analyze", "security", "--offline=yes", "--threshold=25", unit])  # an exposure of 2.5 out of 10
+
+    (tmp_path / "etc").mkdir()
+    run(["systemd-sysusers", f"--root={tmp_path}", DEPLOY / "sysusers.conf"])
+    assert (tmp_path / "etc/passwd").read_text().startswith(re.search(r"^User=(\w+)", text, re.MULTILINE)[1] + ":")
+
+    (tmp_path / "data").mkdir()
+    (tmp_path / "ragfs.yaml").write_text((DEPLOY / "ragfs.yaml").read_text().replace("/var/lib/ragfs", str(tmp_path)))
+    run([BUILD / "ragfs", "--config", tmp_path / "ragfs.yaml", "config", "check"])
