@@ -335,7 +335,7 @@ class CommandLine {
   }
 
   void add_other_commands() {
-    auto* serve = add_command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C",
+    auto* serve = add_command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C; SIGHUP reloads",
                               "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
                               "docs/http.md describes the API. A non-loopback address requires tokens and TLS.",
                               [this] {
@@ -343,8 +343,10 @@ class CommandLine {
                                 return report_no_server_support("serve");
                               });
     serve->add_option("--address", serve_.address, "listen address; overrides server.address")->type_name("HOST:PORT");
-    serve->add_option("--access-log", serve_.access_log, "log each request as a JSON line; - means standard error")
-        ->type_name("FILE");
+    serve->add_option("--access-log", serve_.access_log, "log each request; - means standard error")->type_name("FILE");
+    serve->add_option("--log-format", session_.options().log_format, "text or json; overrides log.format")
+        ->type_name("FORMAT")
+        ->check(CLI::IsMember({"text", "json"}).description(""));
     serve->add_option("--tokens-file", serve_.tokens_file, "file with one bearer token per line")
         ->type_name("FILE")
         // An unset shell variable must not start a server without authentication.

@@ -163,7 +163,7 @@ struct ServeOptions {
   bool insecure = false;
   bool read_only = false;
 };
-// Serves until SIGTERM or SIGINT arrives, then waits for the requests in progress.
+// Serves until SIGTERM or SIGINT arrives, then waits for the requests in progress. Reloads on SIGHUP.
 ExitCode run_serve(Session& session, const ServeOptions& options);
 
 ExitCode run_version(Session& session);

@@ -8,44 +8,53 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdlib>
+#include <filesystem>
 #include <future>
+#include <initializer_list>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/log.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/server/http_server.h"
+#include "ragfs/server/reloader.h"
 
 namespace ragfs::cli {
 namespace {
 
-// Blocks SIGTERM and SIGINT so that sigwait() receives them. Threads started later inherit the signal mask.
-sigset_t block_stop_signals() {
-  sigset_t stop_signals;
-  sigemptyset(&stop_signals);
-  sigaddset(&stop_signals, SIGTERM);
-  sigaddset(&stop_signals, SIGINT);
-  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
-  return stop_signals;
+sigset_t signal_set(std::initializer_list<int> numbers) {
+  sigset_t signals;
+  sigemptyset(&signals);
+  for (const int number : numbers) sigaddset(&signals, number);
+  return signals;
 }
 
-ServerConfig server_config(const Instance& instance, const ServeOptions& options) {
-  ServerConfig config = instance.config().server;
-  if (!options.address.empty()) config.address = options.address;
-  if (!options.access_log.empty()) config.access_log = resolve_host_path(options.access_log, "./");
+Config with_options(Config config, const ServeOptions& options) {
+  ServerConfig& server = config.server;
+  if (!options.address.empty()) server.address = options.address;
+  if (!options.access_log.empty()) server.access_log = resolve_host_path(options.access_log, "./");
   if (!options.tokens_file.empty()) {
-    config.tokens_env.clear();
-    config.tokens_file = resolve_host_path(options.tokens_file, "./");
+    server.tokens_env.clear();
+    server.tokens_file = resolve_host_path(options.tokens_file, "./");
   }
-  config.insecure = config.insecure || options.insecure;
-  config.read_only = config.read_only || options.read_only;
+  server.insecure = server.insecure || options.insecure;
+  server.read_only = server.read_only || options.read_only;
   return config;
+}
+
+Result<Config> load_again(const Session& session, const ServeOptions& options, const Config& running) {
+  std::error_code ignored;
+  if (std::filesystem::is_fifo(running.source, ignored)) return running;  // a pipe can be read only once
+  Result<Config> loaded = session.load();
+  if (!loaded) return loaded;
+  return with_options(*std::move(loaded), options);
 }
 
 // The usual soft limit of 1024 descriptors is below max_connections. Idle clients could then use up the descriptors
 // that backends need, before the server starts to evict connections.
-void fit_descriptor_limit(ServerConfig& config, Console& console) {
+void fit_descriptor_limit(ServerConfig& config, Log& log) {
   constexpr rlim_t kReserved = 1024;  // descriptors left for backends and the cache
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
@@ -54,7 +63,7 @@ void fit_descriptor_limit(ServerConfig& config, Console& console) {
   const rlim_t usable = limit.rlim_cur - std::min(kReserved, limit.rlim_cur / 2);
   if (usable >= static_cast<rlim_t>(config.max_connections)) return;
   config.max_connections = static_cast<int64_t>(usable);
-  console.warn("serve",
+  log.write(LogLevel::warn,
                fmt::format("server.max_connections: reduced to {}, because the process may open only {} files; "
                            "raise `ulimit -n`",
                            usable, limit.rlim_cur));
@@ -62,36 +71,43 @@ void fit_descriptor_limit(ServerConfig& config, Console& console) {
 
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and
 // cache is that of a crash, which both tolerate.
-void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console) {
+void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console, Log& log) {
   constexpr int64_t kCancelMarginMs = 1'000;
   auto drained = std::async(std::launch::async, [&] { return server.stop(Deadline::in_ms(drain_timeout_ms)); });
   if (drained.wait_for(std::chrono::milliseconds(drain_timeout_ms + kCancelMarginMs)) == std::future_status::timeout) {
-    console.warn("serve", "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
+    log.write(LogLevel::warn, "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
     std::_Exit(static_cast<int>(console.finish(ExitCode::ok)));
   }
-  if (!drained.get()) console.warn("serve", "some requests were cancelled at server.drain_timeout_ms");
+  if (!drained.get()) log.write(LogLevel::warn, "some requests were cancelled at server.drain_timeout_ms");
 }
 
 }  // namespace
 
 ExitCode run_serve(Session& session, const ServeOptions& options) {
-  const sigset_t stop_signals = block_stop_signals();
+  // sigwait() receives only blocked signals. Threads that start later inherit the mask. A SIGHUP that arrives during
+  // the start stays pending, and one during the shutdown is never delivered.
+  const sigset_t signals = signal_set({SIGTERM, SIGINT, SIGHUP});
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   Console& console = session.console();
   auto instance = session.instance();
   if (!instance) return console.report("serve", instance.error());
-  Config config = (*instance)->config();
-  config.server = server_config(**instance, options);
+  Log& log = *(*instance)->log();
+  const Config config = with_options((*instance)->config(), options);
   // The file was validated when it was loaded, so any error here comes from the command line.
   if (auto valid = config.validate(); !valid) {
     return console.report("serve", ErrorCode::invalid_argument, valid.error().message);
   }
-  fit_descriptor_limit(config.server, console);
-  auto server = server::HttpServer::start(**instance, config.server, RAGFS_VERSION);
+  ServerConfig fitted = config.server;
+  fit_descriptor_limit(fitted, log);
+  auto server = server::HttpServer::start(**instance, fitted, RAGFS_VERSION);
   if (!server) return console.report("serve", server.error());
-  for (const std::string& warning : (*instance)->warnings()) console.warn("serve", warning);
+  server::Reloader reloader(**instance, **server, config);
+  for (const std::string& warning : (*instance)->warnings()) log.write(LogLevel::warn, warning);
   if (!config.server.read_only) {
-    for (const std::string& warning : (*instance)->backend_warnings()) console.warn("serve", warning);
+    for (const std::string& warning : (*instance)->backend_warnings()) log.write(LogLevel::warn, warning);
   }
+  log.write(LogLevel::info,
+            fmt::format("action=server_started url={} version={} pid={}", (*server)->url(), RAGFS_VERSION, ::getpid()));
   if (console.json()) {
     console.print_json({{"url", (*server)->url()}});
   } else {
@@ -101,10 +117,14 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   // Flush standard output now, so that a parent process can read the URL while the server runs.
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
   int signal_number = 0;
-  sigwait(&stop_signals, &signal_number);
+  while (sigwait(&signals, &signal_number) == 0 && signal_number == SIGHUP) {
+    reloader.reload(load_again(session, options, reloader.config()));
+  }
   // A second signal terminates the process immediately.
+  const sigset_t stop_signals = signal_set({SIGTERM, SIGINT});
   pthread_sigmask(SIG_UNBLOCK, &stop_signals, nullptr);
-  stop_or_exit(**server, config.server.drain_timeout_ms, console);
+  log.write(LogLevel::info, fmt::format("action=server_stopping signal={}", signal_number == SIGINT ? "INT" : "TERM"));
+  stop_or_exit(**server, reloader.config().server.drain_timeout_ms, console, log);
   return ExitCode::ok;
 }
 

@@ -44,6 +44,7 @@ std::string Session::command_prefix() const {
 
 Result<Config> Session::load(MountsNeeded mounts) const {
   Result<Config> config = load_without_overrides(mounts);
+  if (config && !options_.log_format.empty()) config->log.format = options_.log_format;
   if (!config || options_.durability.empty()) return config;
   if (options_.durability != "none" && std::ranges::none_of(config->mounts, &MountConfig::is_persistent)) {
     return fail(

@@ -28,6 +28,7 @@ struct GlobalOptions {
   double timeout_s = 0;  // 0 = none
   bool bypass_cache = false;
   std::string durability;  // overrides that of every persistent mount; "" = as configured
+  std::string log_format;  // of `serve`; overrides log.format; "" = as configured
 };
 
 class Session {

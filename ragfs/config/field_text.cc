@@ -54,15 +54,15 @@ void append_yaml(const Section& section, const void* owner, const std::string& p
 }
 
 void append_markdown(const Section& section, const void* owner, const std::string& path, std::string& out) {
-  out += fmt::format("\n### {}\n\n{}\n\n| key | default | allowed | description |\n|---|---|---|---|\n",
+  out += fmt::format("\n### {}\n\n{}\n\n| key | default | allowed | change by | description |\n|---|---|---|---|---|\n",
                      path.empty() ? "top" : "`" + path + "`", section.description);
   for (const Field& field : section.fields) {
     if (field.kind == FieldKind::section || field.kind == FieldKind::section_list) {
-      out += fmt::format("| `{}` | | {} | {} |\n", field.name, allowed_text(field), field.description);
+      out += fmt::format("| `{}` | | {} | | {} |\n", field.name, allowed_text(field), field.description);
       continue;
     }
     const std::string value = field.required ? "required" : "`" + field_value_text(field, owner) + "`";
-    out += fmt::format("| `{}` | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
+    out += fmt::format("| `{}` | {} | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field), field.reloadable ? "SIGHUP" : "restart",
                        field.description);
   }
   const MountConfig mount;  // supplies the defaults for the only list of sections

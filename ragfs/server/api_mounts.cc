@@ -82,7 +82,7 @@ HttpResponse mount(Services& services, Call& call) {
   }
   const auto parsed = parse_mount(*type, *path, config);
   if (!parsed) return error_reply(parsed.error());
-  if (uses_host_resources(*parsed) && !services.config.allow_local_mounts) {
+  if (uses_host_resources(*parsed) && !services.live.allow_local_mounts) {
     return error_reply(
         403, "permission_denied",
         "clients may not mount directories, buckets or databases; use the server's configuration file, or set "

@@ -90,6 +90,13 @@ Result<Caller> parse_attributes(std::span<const std::string_view> words) {
   return caller;
 }
 
+bool keeps_rights(const Caller& before, const Caller& after) {
+  const Scopes& had = before.scopes;
+  const Scopes& has = after.scopes;
+  return before.account == after.account && before.root == after.root && (has.read || !had.read) &&
+         (has.write || !had.write) && (has.admin || !had.admin) && (has.metrics || !had.metrics);
+}
+
 }  // namespace
 
 TokenSet::Digest TokenSet::digest_of(std::string_view token) {
@@ -113,7 +120,7 @@ Result<void> TokenSet::add(const std::vector<std::string_view>& words) {
   if (find(token) != nullptr) return bad_entry("duplicate token");
   auto caller = parse_attributes(std::span(words).subspan(1));
   if (!caller) return std::unexpected(caller.error());
-  caller->id = entries_.size() + 1;
+  caller->id = caller->number = ++last_id_;
   entries_.push_back({digest_of(token), std::move(*caller)});
   return {};
 }
@@ -160,6 +167,25 @@ Result<TokenSet> TokenSet::load(const ServerConfig& config) {
   const auto text = read_secret_file(config.tokens_file);
   if (!text) return with_origin("server.tokens_file", std::unexpected(text.error()));
   return with_origin("server.tokens_file: " + config.tokens_file, parse(*text, Source::file));
+}
+
+std::vector<size_t> TokenSet::inherit_ids(const TokenSet& previous) {
+  for (Entry& entry : entries_) entry.caller.id = 0;
+  std::vector<size_t> revoked;
+  for (const Entry& old : previous.entries_) {
+    const auto same = std::ranges::find(entries_, old.digest, &Entry::digest);
+    if (same != entries_.end() && keeps_rights(old.caller, same->caller)) {
+      same->caller.id = old.caller.id;
+    } else {
+      revoked.push_back(old.caller.id);
+    }
+  }
+  last_id_ = previous.last_id_;
+  for (Entry& entry : entries_) {
+    if (entry.caller.id == 0) entry.caller.id = ++last_id_;
+  }
+  std::ranges::sort(revoked);
+  return revoked;
 }
 
 const Caller* TokenSet::find(std::string_view token) const {

@@ -2,7 +2,7 @@
 //
 // Only the SHA-256 of a token is kept, and a lookup compares all digests in constant time. docs/http.md defines the
 // token syntax.
-// Thread-safety: immutable after construction.
+// Thread-safety: const methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -32,7 +32,8 @@ struct Caller {
   std::string account;  // tenant, for Context::account and the access log
   Path root;            // paths and symlinks must stay within it
   Scopes scopes;
-  size_t id = 0;           // position of the token, from 1; 0 = no token
+  size_t id = 0;           // identifies the token, also across reloads, and is never reused; 0 = no token
+  size_t number = 0;       // position of the token in its source, from 1, for logs; 0 = no token
   size_t max_handles = 0;  // this token's share of the server's open file handles; set by the Dispatcher
 
   // Whether replies may contain host paths, server addresses and backend error messages. This requires a token: a
@@ -54,6 +55,10 @@ class TokenSet {
   // Loads server.tokens_env or server.tokens_file. The set is empty only if neither is configured. Errors: config.
   static Result<TokenSet> load(const ServerConfig& config);
 
+  // Makes this set the successor of `previous`. A token keeps its ID unless its account or root has changed or it has
+  // lost a scope. Returns the IDs that are revoked, in ascending order.
+  std::vector<size_t> inherit_ids(const TokenSet& previous);
+
   bool empty() const { return entries_.empty(); }
   size_t size() const { return entries_.size(); }
   // Returns nullptr for an unknown token. The result is valid as long as the set.
@@ -70,6 +75,7 @@ class TokenSet {
   Result<void> add(const std::vector<std::string_view>& words);
 
   std::vector<Entry> entries_;
+  size_t last_id_ = 0;
 };
 
 }  // namespace ragfs::server

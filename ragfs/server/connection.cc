@@ -46,6 +46,14 @@ Result<Bytes> next_part(BodySource& source) {
   }
 }
 
+// Returns the message before redaction, if there is one.
+std::string error_of(const HttpResponse& response) {
+  constexpr size_t kMaxLoggedBodyBytes = 512;
+  if (response.error) return response.error->text();
+  const std::string_view body = response.body.view();
+  return std::string(body.substr(0, std::min(body.find('\n'), kMaxLoggedBodyBytes)));
+}
+
 void add(std::atomic<uint64_t>& counter, uint64_t by = 1) { counter.fetch_add(by, std::memory_order_relaxed); }
 
 }  // namespace
@@ -139,7 +147,7 @@ void Connection::close() {
 }
 
 Connection::Awaitable<void> Connection::run() {
-  enter(Phase::handshake, services_.config.header_timeout_ms);
+  enter(Phase::handshake, services_.live.header_timeout_ms);
   const boost::system::error_code error = co_await transport_.handshake();
   if (error) co_return;
   while (true) {
@@ -165,11 +173,11 @@ Connection::Awaitable<bool> Connection::read_more() {
 }
 
 Connection::Awaitable<bool> Connection::read_header() {
-  enter(Phase::idle, services_.config.idle_timeout_ms);
+  enter(Phase::idle, services_.live.idle_timeout_ms);
   while (true) {
     if (in_end_ > in_begin_) {
       if (phase_ == Phase::idle) {
-        enter(Phase::header, services_.config.header_timeout_ms);
+        enter(Phase::header, services_.live.header_timeout_ms);
         request_start_ns_ = Clock::system().monotonic_ns();
       }
       in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
@@ -254,7 +262,7 @@ Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
     co_return *std::move(cached);
   }
   std::function<void()> job = [&] { response = dispatcher_.handle(admission, request); };
-  admission.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
+  admission.deadline = Deadline::in_ms(services_.live.request_timeout_ms);
   admission.cancelled = &cancelled_;
   job_class_ = {admission.caller.id, admission.rules->is_scan()};
   const bool accepted = co_await on_worker(std::move(job), false);
@@ -280,6 +288,7 @@ Connection::Awaitable<bool> Connection::serve_one() {
     if (!admission.rejection) {
       // ConnectionTable counts the connection towards this caller. An open route does not prove who the caller is.
       if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
+      caller_id_ = admission.caller.id;
       begin_transfer();
       if (request.expects_continue && !parser_->done()) {
         const bool sent = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
@@ -300,14 +309,26 @@ Connection::Awaitable<bool> Connection::serve_one() {
     response = co_await execute(admission);
   }
   replace_body_charge(response);
+  if (response.status >= 500) log_failure(response, admission, error_of(response));
   // HTTP/1.0 has no chunked encoding, so closing the connection marks the end of a body of unknown length.
   if (response.source && !response.source_size && !request.http11) response.close = true;
   const bool keep_alive = request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
   begin_transfer();
   const bool complete = co_await send(response, keep_alive);
   if (!complete) add(services_.counters.incomplete_responses);
+  if (!body_error_.empty()) log_failure(response, admission, body_error_);  // the connection closes next
   log(response, admission, complete);
+  caller_id_ = 0;
   co_return keep_alive&& complete;
+}
+
+void Connection::log_failure(const HttpResponse& response, const Admission& admission, std::string_view error) {
+  const std::string* path = admission.target.parameter("path");
+  services_.error_log->write_rate_limited(
+      LogLevel::error,
+      fmt::format("action=request_failed status={} remote={} token={} method={} route={} path={} error={}",
+                  response.status, transport_.remote(), admission.caller.number, parser_->request().method,
+                  admission.target.path(), path == nullptr ? std::string("-") : *path, error));
 }
 
 void Connection::log(const HttpResponse& response, const Admission& admission, bool complete) {
@@ -318,7 +339,7 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
   AccessEntry entry;
   entry.remote = transport_.remote();
   entry.account = admission.caller.account;
-  entry.caller = admission.caller.id;
+  entry.caller = admission.caller.number;
   entry.method = parser_->request().method;
   entry.route = admission.target.path();
   if (const std::string* path = admission.target.parameter("path")) entry.path = *path;
@@ -391,6 +412,7 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
     Result<Bytes> part;
     std::function<void()> job = [&] { part = next_part(source); };
     const bool accepted = co_await on_worker(std::move(job), true);
+    if (accepted && !part && !closed_) body_error_ = "the body was cut short: " + part.error().text();
     if (!accepted || !part) break;
     if (part->empty()) {
       complete = true;

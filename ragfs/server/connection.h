@@ -43,6 +43,8 @@ class Connection {
   void evict();
   // Closes the connection and cancels its request.
   void close();
+  // The Caller::id of the request in progress, or 0.
+  size_t caller_id() const { return caller_id_; }
 
  private:
   // The event that the connection waits for. `idle`: the first byte of a request. `work`: a worker, with no deadline.
@@ -85,6 +87,8 @@ class Connection {
   // replaces `response` with a "try again" error. This is safe because only read-only routes have large responses.
   void replace_body_charge(HttpResponse& response);
   void log(const HttpResponse& response, const Admission& admission, bool complete);
+  // Writes a response with a 5xx status, or one whose body failed, to the server's log.
+  void log_failure(const HttpResponse& response, const Admission& admission, std::string_view error);
 
   Loop& loop_;
   Services& services_;
@@ -109,6 +113,8 @@ class Connection {
   // Selects the WorkerPool queue for the request's handler and for the parts of its response.
   JobClass job_class_;
   std::atomic<bool> cancelled_{false};  // read by the worker that executes the request
+  size_t caller_id_ = 0;
+  std::string body_error_;  // why `source_` could not produce the rest of the response; "" = no error
   bool closed_ = false;
 };
 

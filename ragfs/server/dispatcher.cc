@@ -73,7 +73,7 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
 }  // namespace
 
 Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
-    : services_(services), tokens_(std::move(tokens)), local_only_(local_only) {
+    : services_(services), has_tokens_(!tokens.empty()), tokens_(std::make_shared<const TokenSet>(std::move(tokens))), local_only_(local_only) {
   add_file_routes(router_);
   add_batch_routes(router_);
   add_search_routes(router_);
@@ -81,8 +81,14 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_mount_routes(router_);
   add_disk_routes(router_);
   add_status_routes(router_);
-  add_openapi_routes(router_, services.version, !tokens_.empty());
+  add_openapi_routes(router_, services.version, has_tokens_);
   rules_ = RequestRules::for_routes(router_);
+}
+
+std::vector<size_t> Dispatcher::replace_tokens(TokenSet tokens) {
+  std::vector<size_t> revoked = tokens.inherit_ids(*tokens_.pin());
+  tokens_.replace(std::make_shared<const TokenSet>(std::move(tokens)));
+  return revoked;
 }
 
 HttpResponse Dispatcher::forbid(std::string_view reason) const {
@@ -91,7 +97,7 @@ HttpResponse Dispatcher::forbid(std::string_view reason) const {
 }
 
 std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& request) const {
-  if (!tokens_.empty()) return std::nullopt;  // browsers do not attach bearer tokens by themselves
+  if (has_tokens_) return std::nullopt;  // browsers do not attach bearer tokens by themselves
   const std::string* host = request.header("host");
   if (local_only_ && host != nullptr && !is_loopback_host(*host)) {
     return error_reply(421, "permission_denied", "a server without tokens accepts only localhost as Host");
@@ -113,26 +119,27 @@ std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& request)
 
 Caller Dispatcher::authenticate(const HttpRequest& request) const {
   Caller caller;
-  if (tokens_.empty()) {
+  const auto tokens = tokens_.pin();
+  if (!has_tokens_) {
     caller.scopes = {.read = true, .write = true, .admin = true, .metrics = true};
-  } else if (const Caller* known = tokens_.find(bearer_token(request))) {
+  } else if (const Caller* known = tokens->find(bearer_token(request))) {
     caller = *known;
   }
   // Each token gets an equal share of the open file handles, so that it cannot exhaust those of another.
-  const size_t shares = std::max<size_t>(tokens_.size(), 1);
+  const size_t shares = std::max<size_t>(tokens->size(), 1);
   caller.max_handles = std::max<size_t>(static_cast<size_t>(services_.config.max_handles) / shares, 1);
-  if (services_.config.read_only) caller.scopes.write = false;
+  if (services_.live.read_only) caller.scopes.write = false;
   return caller;
 }
 
 std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access access, std::string_view method) const {
   // ID 0 means that the request has no valid token.
-  if (access != Access::open && caller.id == 0 && !tokens_.empty()) {
+  if (access != Access::open && caller.id == 0 && has_tokens_) {
     services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
     return error_reply(401, "permission_denied", "a valid bearer token is required");
   }
   const bool mutates = access == Access::write || (access == Access::admin && method != "GET");
-  if (mutates && services_.config.read_only) {
+  if (mutates && services_.live.read_only) {
     return forbid("this server is read-only; to allow changes, start it without --read-only and server.read_only");
   }
   if (const std::string_view scope = missing_scope(caller.scopes, access); !scope.empty()) {
@@ -185,7 +192,7 @@ Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) con
   call.context.root = admission.caller.root;
   // Reading a queuefs file can dequeue a message. HEAD discards the body, so that message would be lost.
   call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
-  call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.config.request_timeout_ms));
+  call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.live.request_timeout_ms));
   call.context.cancelled = admission.cancelled;
   return call;
 }
@@ -193,8 +200,8 @@ Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) con
 HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequest& request,
                                       HttpResponse response) const {
   if (!response.error) return response;
-  const Error redacted =
-      redact(admission.caller, *response.error, subject_of(admission.target, request), services_.error_log.get());
+  Log* const log = response.status < 500 ? services_.error_log.get() : nullptr;  // Connection logs every 5xx
+  const Error redacted = redact(admission.caller, *response.error, subject_of(admission.target, request), log);
   if (redacted.message != response.error->message) response.body = error_reply(redacted).body;
   return response;
 }

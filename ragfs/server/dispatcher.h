@@ -2,13 +2,15 @@
 //
 // A server without tokens is reachable from every page in a local browser. It therefore rejects requests that name
 // another host (DNS rebinding) or come from another origin. SECURITY.md states the threat model.
-// Thread-safety: immutable after construction; all methods may be called from any thread.
+// Thread-safety: all methods may be called from any thread, but replace_tokens() from only one at a time.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
+#include "ragfs/fs/striped_snapshot.h"
 #include "ragfs/server/request_rules.h"
 #include "ragfs/server/router.h"
 #include "ragfs/server/services.h"
@@ -40,6 +42,10 @@ class Dispatcher {
   // Runs the route's fast path, which does not block. Returns nothing if the request needs handle(). Never throws.
   std::optional<HttpResponse> try_handle(const Admission& admission, HttpRequest& request) const;
 
+  // Later calls of admit() use `tokens`, which must be empty only if the server has no tokens. Returns the revoked IDs;
+  // see TokenSet::inherit_ids().
+  std::vector<size_t> replace_tokens(TokenSet tokens);
+
   const Router& router() const { return router_; }
 
  private:
@@ -55,7 +61,8 @@ class Dispatcher {
   HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;
-  const TokenSet tokens_;
+  const bool has_tokens_;
+  StripedSnapshot<TokenSet> tokens_;
   const bool local_only_;
   Router router_;
   std::vector<RequestRules> rules_;  // parallel to router_.routes()

@@ -7,7 +7,7 @@ namespace ragfs::server {
 FileSource::FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> length)
     : fs_(services.fs()),
       context_(std::move(context)),
-      timeout_ms_(services.config.request_timeout_ms),
+      timeout_ms_(services.live.request_timeout_ms),
       path_(std::move(path)),
       offset_(offset),
       remaining_bytes_(length),

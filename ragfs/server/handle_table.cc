@@ -108,6 +108,11 @@ Result<void> HandleTable::close(size_t owner, int64_t id) {
   return {};
 }
 
+void HandleTable::close_all(size_t owner) {
+  const MutexLock lock(mutex_);
+  std::erase_if(entries_, [&](const auto& item) { return item.second.owner == owner; });
+}
+
 Result<HandleInfo> HandleTable::info(size_t owner, int64_t id) {
   const MutexLock lock(mutex_);
   const auto entry = find(owner, id);

@@ -77,6 +77,8 @@ class HandleTable {
 
   // Errors: not_found. A stale handle can be closed.
   Result<void> close(size_t owner, int64_t id);
+  // Closes all handles of `owner`.
+  void close_all(size_t owner);
   // Errors: not_found, stale_handle.
   Result<HandleInfo> info(size_t owner, int64_t id);
   Result<HandleInfo> renew(size_t owner, int64_t id, int64_t lease_s);

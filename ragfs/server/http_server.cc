@@ -6,6 +6,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ssl/context.hpp>
 #include <chrono>
+#include <filesystem>
 #include <future>
 #include <thread>
 
@@ -23,9 +24,15 @@ constexpr int64_t kMaxLoops = 8;
 constexpr int kBacklog = 1024;
 constexpr int64_t kAcceptRetryMs = 50;
 
-Result<std::unique_ptr<asio::ssl::context>> make_tls(const ServerConfig& config) {
+// A pipe was emptied when it was first read, so a reload keeps what it delivered.
+bool is_drained_pipe(const std::string& file, const std::string& previous_file) {
+  std::error_code ignored;
+  return file == previous_file && std::filesystem::is_fifo(file, ignored);
+}
+
+Result<std::shared_ptr<asio::ssl::context>> make_tls(const ServerConfig& config) {
   if (config.tls_certificate_file.empty()) return nullptr;
-  auto context = std::make_unique<asio::ssl::context>(asio::ssl::context::tls_server);
+  auto context = std::make_shared<asio::ssl::context>(asio::ssl::context::tls_server);
   SSL_CTX_set_min_proto_version(context->native_handle(), TLS1_2_VERSION);
   context->set_options(asio::ssl::context::default_workarounds | asio::ssl::context::no_compression |
                        static_cast<long>(SSL_OP_NO_RENEGOTIATION) | static_cast<long>(SSL_OP_IGNORE_UNEXPECTED_EOF));
@@ -37,6 +44,10 @@ Result<std::unique_ptr<asio::ssl::context>> make_tls(const ServerConfig& config)
   }
   context->use_private_key_file(config.tls_key_file, asio::ssl::context::pem, ec);
   if (ec) return fail(ErrorCode::config, fmt::format("server.tls_key_file: {}: {}", config.tls_key_file, ec.message()));
+  if (SSL_CTX_check_private_key(context->native_handle()) != 1) {
+    return fail(ErrorCode::config,
+                fmt::format("server.tls_key_file: {}: is not the key of the certificate", config.tls_key_file));
+  }
   return context;
 }
 
@@ -66,10 +77,11 @@ struct HttpServer::Impl {
   void add_connection(Loop& loop, tcp::socket socket);
   void run_periodic_tasks();
   void drain_backlog_and_close_acceptor();
+  void revoke(const std::vector<size_t>& callers);
 
   Services services;
   std::unique_ptr<AccessLog> log;
-  std::unique_ptr<asio::ssl::context> tls;
+  std::shared_ptr<asio::ssl::context> tls;  // used on the first loop only, once it runs
   std::unique_ptr<Dispatcher> dispatcher;
   std::vector<std::unique_ptr<Loop>> loops;
   std::unique_ptr<tcp::acceptor> acceptor;             // on the first loop
@@ -87,7 +99,7 @@ Result<void> HttpServer::Impl::listen(bool accepts) {
   auto tls_context = make_tls(config);
   if (!tls_context) return std::unexpected(tls_context.error());
   tls = std::move(*tls_context);
-  auto opened = AccessLog::open(config.access_log);
+  auto opened = AccessLog::open(config.access_log, services.instance.config().log.format);
   if (!opened) return std::unexpected(opened.error());
   log = std::move(*opened);
   const int64_t cpus = std::max<int64_t>(1, std::thread::hardware_concurrency());
@@ -151,6 +163,8 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
   };
   if (!services.connections.try_add(entry)) {  // removed when the Connection ends
     services.counters.connections_rejected.fetch_add(1);
+    services.error_log->write_rate_limited(
+        LogLevel::error, "action=request_failed status=503 error=too many connections; raise server.max_connections");
     constexpr std::string_view kTooManyConnections =
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: 64\r\n"
         "Retry-After: 1\r\nConnection: close\r\n\r\n"
@@ -162,9 +176,9 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
     return;
   }
   auto shared_socket = std::make_shared<tcp::socket>(std::move(socket));
-  loop.post([this, &loop, shared_socket, entry, weak_connection] {
+  loop.post([this, &loop, shared_socket, entry, weak_connection, context = tls] {
     const auto connection =
-        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared_socket), tls.get(), entry);
+        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared_socket), context.get(), entry);
     *weak_connection = connection;
     Connection::start(connection);
   });
@@ -172,6 +186,7 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
 
 void HttpServer::Impl::run_periodic_tasks() {
   if (log->enabled()) services.pool.submit([this] { log->flush(); });
+  services.error_log->report_suppressed();
   services.counters.log_lines_lost.store(log->lost());
   constexpr int64_t kPeriodMs = 200;
   periodic_timer->expires_after(std::chrono::milliseconds(kPeriodMs));
@@ -224,8 +239,47 @@ HttpServer::~HttpServer() { stop(Deadline::in_ms(0)); }
 std::string HttpServer::url() const {
   const auto address = impl_->endpoint.address();
   const std::string host = address.is_v6() ? "[" + address.to_string() + "]" : address.to_string();
-  return fmt::format("{}://{}:{}", impl_->tls == nullptr ? "http" : "https", host, impl_->endpoint.port());
+  return fmt::format("{}://{}:{}", impl_->services.config.tls_certificate_file.empty() ? "http" : "https", host, impl_->endpoint.port());
 }
+
+// Returns when every loop has run the functions that were posted before.
+void HttpServer::Impl::revoke(const std::vector<size_t>& callers) {
+  constexpr auto kMaxWait = std::chrono::seconds(10);
+  for (const auto& loop : loops) {
+    const auto done = std::make_shared<std::promise<void>>();
+    const std::future<void> finished = done->get_future();
+    loop->post([target = loop.get(), callers, done] {
+      target->close_requests_of(callers);
+      done->set_value();
+    });
+    (void)finished.wait_for(kMaxWait);
+  }
+  for (const size_t caller : callers) services.handles.close_all(caller);
+}
+
+Result<void> HttpServer::reload(const ServerConfig& config, std::string_view log_format) {
+  Impl& server = *impl_;
+  const ServerConfig& first = server.services.config;
+  const bool keeps_tokens = is_drained_pipe(config.tokens_file, first.tokens_file);
+  Result<TokenSet> tokens = keeps_tokens ? Result<TokenSet>() : TokenSet::load(config);
+  if (!tokens) return std::unexpected(tokens.error());
+  Result<std::shared_ptr<asio::ssl::context>> tls;
+  if (!is_drained_pipe(config.tls_certificate_file, first.tls_certificate_file) &&
+      !is_drained_pipe(config.tls_key_file, first.tls_key_file)) {
+    tls = make_tls(config);
+  }
+  if (!tls) return std::unexpected(tls.error());
+  const auto log = AccessLog::open(config.access_log, log_format);
+  if (!log) return std::unexpected(log.error());
+  // Nothing below can fail.
+  server.log->adopt(**log);
+  server.services.live.set(config);
+  if (*tls != nullptr) server.loops.front()->post([&server, context = *tls] { server.tls = context; });
+  server.revoke(keeps_tokens ? std::vector<size_t>() : server.dispatcher->replace_tokens(*std::move(tokens)));
+  return {};
+}
+
+Result<void> HttpServer::reopen_access_log() { return impl_->log->reopen(); }
 
 bool HttpServer::stop(Deadline deadline) {
   if (impl_->stopped) return true;

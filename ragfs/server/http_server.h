@@ -1,11 +1,12 @@
 // HttpServer: accepts connections, serves the HTTP API for an Instance, and shuts down gracefully.
 //
 // Signal handling is left to the caller.
-// Thread-safety: call stop() from one thread; url() may be called from any thread.
+// Thread-safety: call reload() and stop() from one thread; url() may be called from any thread.
 #pragma once
 
 #include <memory>
 #include <string>
+#include <string_view>
 
 #include "ragfs/context.h"
 #include "ragfs/error.h"
@@ -28,6 +29,13 @@ class HttpServer {
 
   // Returns the listening address, such as "http://127.0.0.1:8080".
   std::string url() const;
+
+  // Reads the tokens and the certificate, opens the access log, and applies the reloadable settings of `config`. It
+  // must not turn tokens or TLS on or off. Requests in progress continue, unless their token is revoked; its handles
+  // are then closed too. Errors: config, or those of open(2); nothing has changed then.
+  Result<void> reload(const ServerConfig& config, std::string_view log_format);
+  // Errors: those of open(2); the old file then stays in use.
+  Result<void> reopen_access_log();
 
   // Rejects new requests with 503, waits for those in progress, and closes all connections. Returns false if requests
   // remained at the deadline. Those are cancelled, but a call that is blocked in a backend delays the return.

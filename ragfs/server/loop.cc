@@ -1,5 +1,6 @@
 #include "ragfs/server/loop.h"
 
+#include <algorithm>
 #include <chrono>
 
 #include "ragfs/clock.h"
@@ -41,6 +42,12 @@ void Loop::close_all() {
   closing_ = Closing::all;
   // close() does not modify `connections_`. A connection calls remove() later, when its coroutine has ended.
   for (Connection* connection : connections_) connection->close();
+}
+
+void Loop::close_requests_of(const std::vector<size_t>& callers) {
+  for (Connection* connection : connections_) {
+    if (std::ranges::binary_search(callers, connection->caller_id())) connection->close();
+  }
 }
 
 void Loop::sweep() {

@@ -13,6 +13,7 @@
 #include <memory>
 #include <set>
 #include <thread>
+#include <vector>
 
 namespace ragfs::server {
 
@@ -44,6 +45,8 @@ class Loop {
   // From now on, closes connections that have been idle for kGraceMs.
   void close_idle();
   void close_all();
+  // Closes the connections that are serving a request of one of these callers (Caller::id, in ascending order).
+  void close_requests_of(const std::vector<size_t>& callers);
 
  private:
   // Closes the connections that have timed out, and schedules its own next call.

@@ -15,6 +15,24 @@
 
 namespace ragfs::server {
 
+// The settings that a reload can change, other than files.
+struct LiveSettings {
+  explicit LiveSettings(const ServerConfig& config) { set(config); }
+  void set(const ServerConfig& config) {
+    read_only = config.read_only;
+    allow_local_mounts = config.allow_local_mounts;
+    header_timeout_ms = config.header_timeout_ms;
+    idle_timeout_ms = config.idle_timeout_ms;
+    request_timeout_ms = config.request_timeout_ms;
+  }
+
+  std::atomic<bool> read_only;
+  std::atomic<bool> allow_local_mounts;
+  std::atomic<int64_t> header_timeout_ms;
+  std::atomic<int64_t> idle_timeout_ms;
+  std::atomic<int64_t> request_timeout_ms;
+};
+
 struct Services {
   Services(Instance& served_instance, const ServerConfig& server, std::string program_version)
       : instance(served_instance),
@@ -27,7 +45,8 @@ struct Services {
   FileSystem& fs() { return instance.fs(); }
 
   Instance& instance;
-  const ServerConfig config;
+  const ServerConfig config;  // as at the start; `live` has the current value of a reloadable setting
+  LiveSettings live{config};
   const std::string version;
   // Receives the original message of an error that was redacted in the reply (redaction.h).
   const std::shared_ptr<Log> error_log;

@@ -16,7 +16,7 @@ namespace ragfs::server {
 
 class Transport {
  public:
-  // `tls` is nullptr for plain TCP. Otherwise it must outlive the transport.
+  // `tls` is nullptr for plain TCP. The transport holds its own reference to OpenSSL's context.
   Transport(boost::asio::ip::tcp::socket socket, boost::asio::ssl::context* tls);
 
   // Does nothing without TLS.

@@ -127,7 +127,8 @@ def test_not_ready_after_sigterm(server):
 
 
 def test_access_log_path_is_relative_to_the_configuration():
-    with Server("access_log: logs/access.jsonl", before=lambda home: (home / "logs").mkdir()) as server:
+    with Server("access_log: logs/access.jsonl", ["--log-format", "json"],
+                before=lambda home: (home / "logs").mkdir()) as server:
         assert server.start_error == ""
         for query in ("", "&token=secret"):
             server.request("GET", f"/api/v1/stat?path=/local{query}", headers={"Authorization": "Bearer secret"})

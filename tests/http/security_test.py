@@ -108,7 +108,7 @@ def test_ranges(server):
 
 def test_tokens(tmp_path):
     settings = f"tokens_env: RAGFS_TOKENS\naccess_log: {tmp_path}/log"
-    with Server(settings, environment={"RAGFS_TOKENS": TOKENS}) as server:
+    with Server(settings, ["--log-format", "json"], environment={"RAGFS_TOKENS": TOKENS}) as server:
         (server.data / "acme").mkdir()
 
         def put(path, token):
