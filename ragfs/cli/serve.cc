@@ -64,9 +64,9 @@ void fit_descriptor_limit(ServerConfig& config, Log& log) {
   if (usable >= static_cast<rlim_t>(config.max_connections)) return;
   config.max_connections = static_cast<int64_t>(usable);
   log.write(LogLevel::warn,
-               fmt::format("server.max_connections: reduced to {}, because the process may open only {} files; "
-                           "raise `ulimit -n`",
-                           usable, limit.rlim_cur));
+            fmt::format("server.max_connections: reduced to {}, because the process may open only {} files; "
+                        "raise `ulimit -n`",
+                        usable, limit.rlim_cur));
 }
 
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and

@@ -62,8 +62,8 @@ void append_markdown(const Section& section, const void* owner, const std::strin
       continue;
     }
     const std::string value = field.required ? "required" : "`" + field_value_text(field, owner) + "`";
-    out += fmt::format("| `{}` | {} | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field), field.reloadable ? "SIGHUP" : "restart",
-                       field.description);
+    out += fmt::format("| `{}` | {} | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
+                       field.reloadable ? "SIGHUP" : "restart", field.description);
   }
   const MountConfig mount;  // supplies the defaults for the only list of sections
   for (const Field& field : section.fields) {

@@ -377,7 +377,9 @@ const Section& encryption_fields() {
       {
           field("root_key_env", &EncryptionConfig::root_key_env)
               .help("Name of the environment variable that holds the root key."),
-          field("root_key_file", &EncryptionConfig::root_key_file).help("File that holds the root key. After a rotation it lists all keys, one per line, the newest first.").is_host_path(),
+          field("root_key_file", &EncryptionConfig::root_key_file)
+              .help("File that holds the root key. After a rotation it lists all keys, one per line, the newest first.")
+              .is_host_path(),
       },
       {rejected_secret("root_key")}};
   return spec;
@@ -409,11 +411,13 @@ const Section& log_fields() {
   static const Section spec{
       "Logging.",
       {
-          field("level", &LogConfig::level).is_reloadable()
+          field("level", &LogConfig::level)
+              .is_reloadable()
               .help("Minimum severity of logged messages.")
               .one_of({"debug", "info", "warn", "error", "off"}),
           field("file", &LogConfig::file).is_reloadable().help("Log file; empty: standard error.").is_host_path(),
-          field("format", &LogConfig::format).is_reloadable()
+          field("format", &LogConfig::format)
+              .is_reloadable()
               .help("Format of the lines in this log and in the server's access log.")
               .one_of({"text", "json"}),
           field("slow_operation_ms", &LogConfig::slow_operation_ms)
@@ -450,19 +454,23 @@ std::vector<Field> server_limit_fields() {
       field("max_header_bytes", &ServerConfig::max_header_bytes)
           .help("Maximum total size of the request line and headers.")
           .range(1024, 1 << 20),
-      field("header_timeout_ms", &ServerConfig::header_timeout_ms).is_reloadable()
+      field("header_timeout_ms", &ServerConfig::header_timeout_ms)
+          .is_reloadable()
           .help("Time limit from the first byte of a request to the end of its headers.")
           .range(10, kDayMs, "ms"),
-      field("idle_timeout_ms", &ServerConfig::idle_timeout_ms).is_reloadable()
+      field("idle_timeout_ms", &ServerConfig::idle_timeout_ms)
+          .is_reloadable()
           .help("An idle connection is closed after this time.")
           .range(10, kDayMs, "ms"),
       field("stall_timeout_ms", &ServerConfig::stall_timeout_ms)
           .help("A client that falls this far behind a transfer rate of 4 KiB/s is dropped.")
           .range(10, kDayMs, "ms"),
-      field("request_timeout_ms", &ServerConfig::request_timeout_ms).is_reloadable()
+      field("request_timeout_ms", &ServerConfig::request_timeout_ms)
+          .is_reloadable()
           .help("Time limit of one request, including its wait for a worker but not for the client.")
           .range(10, kDayMs, "ms"),
-      field("drain_timeout_ms", &ServerConfig::drain_timeout_ms).is_reloadable()
+      field("drain_timeout_ms", &ServerConfig::drain_timeout_ms)
+          .is_reloadable()
           .help("Time that requests in progress get to finish after SIGTERM.")
           .range(0, kDayMs, "ms"),
   };
@@ -477,21 +485,30 @@ const Section& server_fields() {
             .help("HOST:PORT to listen on; port 0: any free port. A non-loopback address requires tokens and TLS.")
             .not_empty(),
         field("insecure", &ServerConfig::insecure).help("Allow a non-loopback address without tokens or TLS."),
-        field("read_only", &ServerConfig::read_only).is_reloadable()
+        field("read_only", &ServerConfig::read_only)
+            .is_reloadable()
             .help("Reject every request that changes files, queues, mounts or the cache, regardless of its token."),
-        field("tokens_env", &ServerConfig::tokens_env).is_reloadable()
+        field("tokens_env", &ServerConfig::tokens_env)
+            .is_reloadable()
             .help("Name of the environment variable that holds the bearer tokens. docs/http.md describes the format."),
-        field("tokens_file", &ServerConfig::tokens_file).is_reloadable().help("File that holds the bearer tokens.").is_host_path(),
-        field("tls_certificate_file", &ServerConfig::tls_certificate_file).is_reloadable()
+        field("tokens_file", &ServerConfig::tokens_file)
+            .is_reloadable()
+            .help("File that holds the bearer tokens.")
+            .is_host_path(),
+        field("tls_certificate_file", &ServerConfig::tls_certificate_file)
+            .is_reloadable()
             .help("Certificate and chain in PEM format; empty: no TLS.")
             .is_host_path(),
-        field("tls_key_file", &ServerConfig::tls_key_file).is_reloadable()
+        field("tls_key_file", &ServerConfig::tls_key_file)
+            .is_reloadable()
             .help("Private key of the certificate in PEM format.")
             .is_host_path(),
-        field("access_log", &ServerConfig::access_log).is_reloadable()
+        field("access_log", &ServerConfig::access_log)
+            .is_reloadable()
             .help("File that receives one line per request; \"-\": standard error; empty: no access log.")
             .is_host_path(),
-        field("allow_local_mounts", &ServerConfig::allow_local_mounts).is_reloadable()
+        field("allow_local_mounts", &ServerConfig::allow_local_mounts)
+            .is_reloadable()
             .help("Allow POST /mount to expose any directory, bucket or database that this machine can reach."),
     };
     for (Field& f : server_limit_fields()) s.fields.push_back(std::move(f));

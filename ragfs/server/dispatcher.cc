@@ -73,7 +73,10 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
 }  // namespace
 
 Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
-    : services_(services), has_tokens_(!tokens.empty()), tokens_(std::make_shared<const TokenSet>(std::move(tokens))), local_only_(local_only) {
+    : services_(services),
+      has_tokens_(!tokens.empty()),
+      tokens_(std::make_shared<const TokenSet>(std::move(tokens))),
+      local_only_(local_only) {
   add_file_routes(router_);
   add_batch_routes(router_);
   add_search_routes(router_);

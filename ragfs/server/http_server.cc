@@ -177,8 +177,8 @@ void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
   }
   auto shared_socket = std::make_shared<tcp::socket>(std::move(socket));
   loop.post([this, &loop, shared_socket, entry, weak_connection, context = tls] {
-    const auto connection =
-        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared_socket), context.get(), entry);
+    const auto connection = std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared_socket),
+                                                         context.get(), entry);
     *weak_connection = connection;
     Connection::start(connection);
   });
@@ -239,7 +239,8 @@ HttpServer::~HttpServer() { stop(Deadline::in_ms(0)); }
 std::string HttpServer::url() const {
   const auto address = impl_->endpoint.address();
   const std::string host = address.is_v6() ? "[" + address.to_string() + "]" : address.to_string();
-  return fmt::format("{}://{}:{}", impl_->services.config.tls_certificate_file.empty() ? "http" : "https", host, impl_->endpoint.port());
+  return fmt::format("{}://{}:{}", impl_->services.config.tls_certificate_file.empty() ? "http" : "https", host,
+                     impl_->endpoint.port());
 }
 
 // Returns when every loop has run the functions that were posted before.

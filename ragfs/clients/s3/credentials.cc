@@ -55,6 +55,7 @@ Result<std::unique_ptr<CredentialSource>> CredentialSource::open(const std::stri
     origin.url = fmt::format("https://sts.{}.amazonaws.com{}/", sts_region, sts_region.starts_with("cn-") ? ".cn" : "");
   }
   auto source = std::make_unique<CredentialSource>(Credentials());
+  source->reads_secret_file_ = origin.kind == Kind::keys;
   // The origin is chosen once, so that a failure never switches to another identity.
   source->fetch_ = [=](Deadline deadline) {
     Result<ExpiringCredentials> fetched =

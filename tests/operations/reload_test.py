@@ -1,0 +1,190 @@
+"""SIGHUP reloads the tokens, the certificate and the reloadable settings of a running server, or nothing at all."""
+
+import contextlib
+import json
+import os
+import signal
+import ssl
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from ragfs_server import HOST, read_all
+from reloading import ReloadableServer, make_certificate, replace_file, text_of
+from support import BUILD, run, wait_until
+
+ALICE, BOB, CAROL = (f"{name}-token-0123456789" for name in ("alice", "bob", "carol"))
+STAT = "/api/v1/stat?path=/local"
+
+
+def bearer(token: str) -> dict:
+    return {"Authorization": f"Bearer {token}"}
+
+
+def tokens_text(*tokens: str) -> str:
+    return "".join(f"{token} scopes=read,write,metrics\n" for token in tokens)
+
+
+def call(connection, token: str, target: str = STAT, method: str = "GET") -> tuple[int, bytes]:
+    connection.request(method, target, headers=bearer(token))
+    response = connection.getresponse()
+    return response.status, response.read()
+
+
+def begin_upload(server, token: str, path: str):
+    """Returns a socket whose request has been authorized, and lacks its body of one byte."""
+    sock = server.socket()
+    sock.sendall(f"PUT /api/v1/files?path={path} HTTP/1.1\r\nAuthorization: Bearer {token}\r\n".encode() + HOST +
+                 b"Content-Length: 1\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n")
+    assert sock.recv(100).startswith(b"HTTP/1.1 100")
+    return sock
+
+
+def test_a_revoked_token_loses_its_connections_and_handles(tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text(tokens_text(ALICE, BOB))
+    with ReloadableServer(f"tokens_file: {tokens}\nstall_timeout_ms: 600000") as server:
+        (server.data / "f").write_text("contents")
+        connection = server.connection()
+        opened = {token: call(connection, token, "/api/v1/handles/open?path=/local/f&lease=3000", "POST")[1]
+                  for token in (ALICE, BOB)}
+        handle = {token: f"/api/v1/handles/{json.loads(body)['handle_id']}" for token, body in opened.items()}
+        upload = {token: begin_upload(server, token, f"/local/{token[:3]}") for token in (ALICE, BOB)}
+
+        tokens.write_text(tokens_text(CAROL, BOB))  # Carol takes Alice's line
+        assert "info action=reloaded changed=none" in server.reload()
+        assert [call(connection, token)[0] for token in (ALICE, BOB, CAROL)] == [401, 200, 200]
+        assert [call(connection, token, handle[ALICE])[0] for token in (ALICE, BOB, CAROL)] == [401, 404, 404]
+        assert b"\nragfs_http_open_handles 1\n" in call(connection, BOB, "/metrics")[1]
+        assert read_all(upload[ALICE]) == b"" and not (server.data / "ali").exists()
+        upload[BOB].sendall(b"x")
+        assert read_all(upload[BOB]).startswith(b"HTTP/1.1 200")
+
+        tokens.write_text(tokens_text(BOB, ALICE))  # Bob moves to another line, and Alice returns
+        server.reload()
+        assert call(connection, BOB, handle[BOB] + "/read") == (200, b"contents")
+        assert [call(connection, ALICE, target)[0] for target in (STAT, *handle.values())] == [200, 404, 404]
+
+        tokens.write_text(f"{BOB} root=/local/sub\n")
+        server.reload()
+        assert call(connection, BOB, handle[BOB] + "/read")[0] == 404, "the handle is outside the new root"
+
+
+def test_no_request_fails_while_certificates_and_tokens_change(tmp_path):
+    certificate, key = make_certificate(tmp_path / "server")
+    tokens = tmp_path / "tokens"
+    tokens.write_text(tokens_text(ALICE))
+    settings = (f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\n"
+                f"access_log: {tmp_path}/access")
+    done = threading.Event()
+    statuses = []
+
+    def send_requests(keep_alive: bool) -> None:
+        connection = server.connection()
+        while not done.is_set():
+            statuses.append(call(connection, ALICE)[0])
+            if not keep_alive:
+                connection.close()
+
+    with ReloadableServer(settings) as server, ThreadPoolExecutor() as pool:
+        clients = [pool.submit(send_requests, keep_alive) for keep_alive in (True, False)]
+        try:
+            for number in range(6):
+                make_certificate(tmp_path / "server")
+                replace_file(tokens, tokens_text(*[BOB] * (number % 2), ALICE))
+                assert "action=reloaded" in server.reload()
+                verified = server.connection(ssl.create_default_context(cafile=certificate))
+                statuses.append(call(verified, ALICE)[0])
+                (tmp_path / "access").rename(tmp_path / f"access.{number}")
+        finally:
+            done.set()
+        for client in clients:
+            client.result()
+        assert set(statuses) == {200} and len(statuses) > 6
+        assert server.stop() == 0
+    logged = [text_of(tmp_path / f"access.{number}").count("status=200") for number in range(6)]
+    assert sum(logged) == len(statuses) and min(logged) > 0, "each file was reopened, and no line was lost"
+
+
+def test_an_invalid_file_keeps_all_old_settings(tmp_path):
+    certificate, key = make_certificate(tmp_path / "server")
+    other_key = make_certificate(tmp_path / "other")[1]
+    tokens = tmp_path / "tokens"
+    tokens.write_text(tokens_text(ALICE))
+    log = tmp_path / "log"
+    settings = f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\nread_only: false"
+    with ReloadableServer(settings) as server:
+        server.config.write_text(server.config.read_text() + f"log: {{file: {log}}}\n")
+        assert "changed=log.file" in server.reload(log)
+        server.edit("read_only: false", "read_only: true")
+        server.edit("log: {", "log: {format: json, ")
+        tokens.write_text(tokens_text(BOB))
+        config = server.config.read_text()
+        for file, text, reason in (
+                (server.config, config + "servre: {}\n", "servre"),
+                (server.config, "", "empty"),
+                (server.config, config.replace("server:\n", "server:\n  access_log: none/x\n"), "server.access_log"),
+                (server.config, config.replace(str(log), f"{tmp_path}/none/x"), "log.file"),
+                (tokens, tokens_text(BOB, "short"), "line 2"),
+                (tokens, "", "contains no token"),
+                (certificate, "", "server.tls_certificate_file"),
+                (key, other_key.read_text(), "server.tls_key_file")):
+            valid = file.read_text()
+            file.write_text(text)
+            log.unlink()  # the log is reopened in any case
+            lines = server.reload(log)
+            assert "Z error action=reload_failed" in lines and reason in lines and BOB not in lines, lines
+            file.write_text(valid)
+            connection = server.connection(ssl.create_default_context(cafile=certificate))
+            assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
+                200, 401]
+        assert json.loads(server.reload(log))["message"] == "action=reloaded changed=log.format,server.read_only"
+        assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
+            401, 403]
+
+
+def test_each_changed_setting_is_applied_or_named(tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text(f"{ALICE} scopes=read,write,admin\n")
+    mount = {"fstype": "localfs", "path": "/more", "config": {"local_dir": str(tmp_path)}}
+    with ReloadableServer(f"tokens_file: {tokens}") as server:
+        assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 403
+        server.edit(f"tokens_file: {tokens}", "worker_threads: 3\n  allow_local_mounts: true")
+        server.edit("cache: {}", "cache: {max_file_size_bytes: 1000}")
+        server.edit("type: memfs", "type: memfs, cache: false")
+        for changed in ("server.allow_local_mounts", "none"):
+            lines = server.reload()
+            assert f"action=reloaded changed={changed}\n" in lines
+            assert ("warn action=restart_needed keys=storage.agfs.mounts[1].cache,storage.agfs.cache."
+                    "max_file_size_bytes,server.tokens_file,server.worker_threads ") in lines
+        assert server.request("GET", STAT)[0] == 401, "a reload never turns authentication off"
+        assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 200
+
+        server.edit("    cache:", "      - {path: /new, type: memfs}\n    cache:")
+        server.edit("worker_threads: 3", "idle_timeout_ms: 10")
+        assert "keys=storage.agfs.mounts," in server.reload()
+        with server.socket() as idle:
+            assert idle.recv(1) == b""
+    reference = run([BUILD / "ragfs", "config", "keys"]).splitlines()
+    for key, how in (("idle_timeout_ms", "SIGHUP"), ("worker_threads", "restart")):
+        assert any(line.startswith(f"| `{key}` ") and f"| {how} |" in line for line in reference)
+
+
+def test_sighup_during_the_start_and_the_shutdown(tmp_path):
+    os.mkfifo(tmp_path / "tokens")
+
+    def interrupt_the_start() -> None:
+        with open(tmp_path / "tokens", "w") as pipe:  # returns when the server reads its tokens
+            os.kill(int((tmp_path / "pid").read_text()), signal.SIGHUP)
+            pipe.write(tokens_text(ALICE))
+
+    threading.Thread(target=interrupt_the_start, daemon=True).start()
+    settings = f"tokens_file: {tmp_path}/tokens\ndrain_timeout_ms: 600000\nstall_timeout_ms: 600000"
+    with ReloadableServer(settings, prefix=["sh", "-c", f'echo $$ > {tmp_path}/pid; exec "$@"', "sh"]) as server:
+        assert wait_until(lambda: "action=reloaded" in server.stderr()), "a pipe is not read again"
+        with contextlib.closing(begin_upload(server, ALICE, "/local/f")) as upload:
+            server.process.send_signal(signal.SIGTERM)
+            assert wait_until(lambda: "action=server_stopping" in server.stderr())
+            server.process.send_signal(signal.SIGHUP)
+            upload.sendall(b"x")
+            assert read_all(upload).startswith(b"HTTP/1.1 200")
+        assert server.process.wait() == 0
