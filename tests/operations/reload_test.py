@@ -54,7 +54,7 @@ def test_a_revoked_token_loses_its_connections_and_handles(tmp_path):
         assert "info action=reloaded changed=none" in server.reload()
         assert [call(connection, token)[0] for token in (ALICE, BOB, CAROL)] == [401, 200, 200]
         assert [call(connection, token, handle[ALICE])[0] for token in (ALICE, BOB, CAROL)] == [401, 404, 404]
-        assert b"\nragfs_http_open_handles 1\n" in call(connection, BOB, "/metrics")[1]
+        assert b"\nragfs_http_handles 1\n" in call(connection, BOB, "/metrics")[1]
         assert read_all(upload[ALICE]) == b"" and not (server.data / "ali").exists()
         upload[BOB].sendall(b"x")
         assert read_all(upload[BOB]).startswith(b"HTTP/1.1 200")
