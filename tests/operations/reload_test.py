@@ -137,7 +137,7 @@ def test_an_invalid_file_keeps_all_old_settings(tmp_path):
             connection = server.connection(ssl.create_default_context(cafile=certificate))
             assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
                 200, 401]
-        assert json.loads(server.reload(log))["message"] == "action=reloaded changed=log.format,server.read_only"
+        assert '"message":"action=reloaded changed=log.format,server.read_only"}' in server.reload(log)
         assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
             401, 403]
 
