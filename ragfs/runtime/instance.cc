@@ -70,8 +70,7 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
   Result<std::shared_ptr<redis::RedisClient>> client;
   if (redis != nullptr) client = open_shared_redis_client(*redis);
   if (!client) return std::unexpected(std::move(client.error()));
-  return std::unique_ptr<Instance>(
-      new Instance(std::move(config), std::move(keys), *std::move(client), std::move(log)));
+  return std::unique_ptr<Instance>(new Instance(std::move(config), std::move(keys), *client, std::move(log)));
 }
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {

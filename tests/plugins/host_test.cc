@@ -26,6 +26,23 @@ bool healthy(EngineProvider& provider) {
   return eventually([&] { return provider.health(Deadline::in_ms(1'000)).has_value(); });
 }
 
+TEST(EngineHost, RestartsWithTheNewContentsOfASecretFile) {
+  const ExampleEngine example;
+  EngineConfig config = example.config(false);
+  const std::string file = config.plugin + ".secret";
+  std::ofstream(file) << "100000000\n";
+  config.secrets.emplace_back("capacity_bytes", Secret::from_file(file).value());  // the engine's only option
+  const auto provider = EngineProvider::create(config).value();
+  ASSERT_TRUE(healthy(*provider));
+  std::ofstream(file) << "rotated\n";
+  EXPECT_TRUE(eventually([&] {
+    const Result<void> health = provider->health(Deadline::in_ms(1'000));
+    return !health && health.error().message.contains("rotated is invalid");
+  }));
+  std::ofstream(file) << "200000000\n";
+  EXPECT_TRUE(healthy(*provider));
+}
+
 TEST(EngineHost, KilledHostRestartsWithNewIncarnation) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();

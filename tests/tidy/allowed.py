@@ -35,6 +35,7 @@ SLEEPS = {
     "openviking/snapshots/local_git_storage.cc": "the kernel has no timed wait for a file lock",
     "ragfs/backends/local/local_writes.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/encryption/encrypted_file_system.cc": "backoff while another process holds the file's lock",
+    "ragfs/encryption/key_record.cc": "backoff while another process holds the guard file's lock",
     "ragfs/locks/leases/lock_file_io.cc": "another process sends no notification when it has finished with a lock file",
     "plugins/mooncake/mooncake_engine.cc": "the store sends no notification after an eviction",
     "ragfs/store/memory/spin_lock.cc": "backoff after spinning and yielding",
