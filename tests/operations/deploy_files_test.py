@@ -44,7 +44,8 @@ def dashboard_queries(prometheus) -> list[str]:
 def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):  # noqa: F811
     (tmp_path / "disk").mkdir()
     on_disk = {"embedded": {"disk": {"directories": [f"{tmp_path}/disk"], "min_free_bytes": 0}}}
-    in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]}}
+    in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]},
+                "prefetch": {"enabled": False}}
     s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
           "secret_access_key_env": "SECRET"}
     with (Server(cache=json.dumps(on_disk), environment={"SECRET": SECRET},
