@@ -1,0 +1,228 @@
+"""Stops each dependency in turn. The log, /health, /ready, the metrics, `doctor` and the alert rules must agree."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from database_servers import mariadb, postgresql  # noqa: F401 - fixtures
+from loop_disk import LoopDisk
+from prometheus_server import prometheus_tool
+from ragfs_server import Server
+from s3_test import KEY, SECRET, minio_process
+from support import BUILD, ROOT, reserved_port, run, wait_until
+from workers import run_script
+
+TOKEN = "operator-token-0123456789"
+OPERATOR = {"Authorization": f"Bearer {TOKEN}"}
+TENANT = {"Authorization": "Bearer tenant-token-0123456789"}
+ENVIRONMENT = {"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics; tenant-token-0123456789 scopes=read",
+               "S3_SECRET": SECRET}
+ALERTS = {"mount": "RagfsMountDown", "provider": "RagfsCacheProviderDown", "disk": "RagfsCacheDiskFailed"}
+
+
+class WatchedServer(Server):
+    """A server with tokens, of whose mounts only those in `keep` remain."""
+
+    def __init__(self, keep, **options):
+        super().__init__("tokens_env: TOKENS\nallow_local_mounts: true", environment=ENVIRONMENT, **options)
+        assert self.url, self.start_error
+        for path in {"/local", "/memfs"} - set(keep):
+            self.post("unmount", path=path)
+
+    def post(self, route, **body):
+        status, reply = self.json("POST", f"/api/v1/{route}", body or None, OPERATOR)
+        assert status == 200, reply
+
+    def use(self, mount):
+        """Writes a file and reads it back. Returns whether both worked."""
+        target, content = f"/api/v1/files?path={mount}/file", os.urandom(8)
+        written = self.request("PUT", target, content, OPERATOR)[0] == 200
+        return written and self.request("GET", target, headers=OPERATOR)[2] == content
+
+    def health(self):
+        return self.json("GET", "/health", headers=OPERATOR)[1]
+
+    def unwell(self):
+        """Returns the state of each component that is not ok, by name."""
+        return {part["name"]: part["state"] for part in self.health()["components"] if part["state"] != "ok"}
+
+    def samples(self):
+        lines = self.request("GET", "/metrics", headers=OPERATOR)[2].decode().splitlines()
+        return {series: float(value) for series, _, value in (line.rpartition(" ") for line in lines if line[0] != "#")}
+
+    def logged(self, text):
+        return [line for line in self.stderr().splitlines() if text in line]
+
+    def doctor(self):
+        result = subprocess.run([BUILD / "ragfs", "-c", self.config, "--json", "doctor"], capture_output=True,
+                                env={**os.environ, **ENVIRONMENT}, timeout=100, check=False)
+        failures = [finding for finding in json.loads(result.stdout)["findings"] if not finding["ok"]]
+        assert (result.returncode != 0) == bool(failures), result
+        return failures
+
+    def expect_alerts(self, *names):
+        """Exactly these alerts fire if the current samples persist for a quarter of an hour."""
+        # Deletes wait for a retry during a few seconds after a failed write. That value does not persist.
+        series = [{"series": name, "values": f"{value:f}+0x15"}
+                  for name, value in self.samples().items() if not re.search("_bucket{|retry_pending", name)]
+        firing = {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "15m",
+                  "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in names]}
+        (self.home / "rules_test.json").write_text(json.dumps({
+            "rule_files": [str(ROOT / "deploy/alerts.yml")],
+            "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]}))
+        run([prometheus_tool("promtool"), "test", "rules", self.home / "rules_test.json"])
+
+
+def expect_outage(server, kind, name, stop, start, *, mount, cause, hint):
+    """Calls stop() and start(), and checks every view of the component in between and afterwards."""
+    gauge, if_down, down_line, up_line = {
+        "mount": (f'ragfs_mount_up{{mount="{name}"}}', 0, f"name={name} state=down", f"name={name} state=ok"),
+        "provider": (f'ragfs_cache_provider_up{{provider="{name}"}}', 0, f"{name} state=down", f"{name} state=ok"),
+        "disk": (f'ragfs_store_disk_fenced{{dir="{name}"}}', 1, f"disk_fenced dir={name}", f"disk_attached dir={name}"),
+    }[kind]
+    serves = kind != "mount"  # each server has one mount
+    assert server.use(mount) and wait_until(lambda: server.unwell() == {}), server.health()
+
+    stop()
+    assert wait_until(lambda: server.use(mount) == serves and server.unwell() == {name: "down"}), server.health()
+    assert wait_until(lambda: server.logged(down_line)), server.stderr()
+    health = server.health()
+    [component] = [part for part in health["components"] if part["name"] == name]
+    assert component["kind"] == kind and hint in component["hint"], component
+    assert re.search(cause, component["reason"]) and re.search(cause, server.logged(down_line)[0]), component
+    assert (health["status"], health["ready"]) == ("degraded" if serves else "unhealthy", serves)
+    assert server.request("GET", "/ready")[0] == (200 if serves else 503)
+    for headers in ({}, TENANT):
+        public = server.json("GET", "/health", headers=headers)[1]
+        assert (public["status"], public["problems"], public["components"]) == (health["status"], [], [])
+    assert (server.samples()[gauge], server.samples()["ragfs_degraded"]) == (if_down, 1)
+    server.expect_alerts(ALERTS[kind])
+    failures = server.doctor()
+    assert any(name in failure["subject"] and hint in failure["hint"] for failure in failures), failures
+    assert not server.logged(up_line)
+
+    start()
+    assert wait_until(lambda: server.health()["status"] == "healthy"), server.health()  # without any request
+    assert wait_until(lambda: server.logged(up_line)), server.stderr()
+    assert len(server.logged(down_line)) == len(server.logged(up_line)) == 1, server.stderr()
+    assert server.request("GET", "/ready")[0] == 200 and server.use(mount)
+    assert (server.samples()[gauge], server.samples()["ragfs_degraded"]) == (1 - if_down, 0)
+    server.expect_alerts()
+    assert server.doctor() == []
+
+
+def redis_cache(redis):
+    # With the default timeout of 20 ms, a busy machine would open the circuit breaker.
+    return f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+
+
+@pytest.mark.integration
+def test_s3(tmp_path):
+    with reserved_port() as port, minio_process(tmp_path, port) as minio:
+        s3 = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{port}", "access_key_id": KEY,
+              "secret_access_key_env": "S3_SECRET", "attempts": 1}
+        with WatchedServer([], mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n") as server:
+            expect_outage(server, "mount", "/s3", minio.stop, minio.start, mount="/s3", cause=f"127.0.0.1:{port}",
+                          hint="S3 store")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("backend", ["postgresql", "mariadb"])
+def test_database(backend, request):
+    database = request.getfixturevalue(backend)
+    if backend == "mariadb":
+        database.process.stop_signal = signal.SIGTERM  # a new data directory does not survive SIGKILL
+    mount = {"path": "/db", "type": "sqlfs", "sql": database}
+    with WatchedServer([], mounts=f"      - {json.dumps(mount)}\n") as server:
+        expect_outage(server, "mount", "/db", database.process.stop, database.process.start, mount="/db",
+                      cause=f"127.0.0.1:{database['port']}", hint="database server")
+
+
+@pytest.mark.integration
+def test_redis(redis):
+    with WatchedServer(["/local"], cache=redis_cache(redis)) as server:
+        expect_outage(server, "provider", "redis", redis.kill, redis.start, mount="/local",
+                      cause=f"127.0.0.1:{redis.port}|circuit breaker", hint="Redis is running")
+        assert wait_until(lambda: server.logged("action=new_epoch")), "the restart has ended the epoch"
+
+
+@pytest.mark.integration
+def test_local_directory():
+    with WatchedServer(["/local"]) as server:
+        def replace_directory():
+            server.data.mkdir()
+            server.post("unmount", path="/local")
+            server.post("mount", fstype="localfs", path="/local", config={"local_dir": str(server.data)})
+
+        expect_outage(server, "mount", "/local", lambda: shutil.rmtree(server.data), replace_directory, mount="/local",
+                      cause="was removed", hint="local_dir")
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop device requires root")
+def test_cache_disk():
+    with LoopDisk("xfs") as disk:
+        directory = str(disk.path)
+        settings = {"directories": [directory], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "min_free_bytes": 0,
+                    "admission": "on_put", "flush_ms": 1}
+        with WatchedServer(["/local"], cache=json.dumps({"embedded": {"disk": settings}})) as server:
+            def replace_disk():
+                server.post("disks/drain", directory=directory)
+                disk.restart()
+                server.post("disks/attach", directory=directory)
+
+            expect_outage(server, "disk", directory, disk.cut_power, replace_disk, mount="/local", cause="EIO|errno=5",
+                          hint="replace the disk")
+
+
+def test_hanging_mount_does_not_hide_the_others(redis):
+    """The queue and the path locks are in a Redis server that accepts connections but does not respond."""
+    cache = f'{{provider: embedded, operation_timeout_ms: 60000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    mounts = "      - {path: /queue, type: queuefs, queue: {in_redis: true}}\n    pathlock: {provider: cache}\n"
+    with WatchedServer(["/local", "/memfs"], cache=cache, mounts=mounts) as server:
+        redis.suspend()
+        server.data.rmdir()
+        down = dict.fromkeys(["/queue", "/local", "pathlock"], "down")
+        assert wait_until(lambda: server.unwell() == down), server.health()
+        assert server.request("GET", "/ready")[0] == 200, "/memfs can be served"
+        redis.resume()
+        assert wait_until(lambda: server.unwell() == {"/local": "down"}), server.health()
+
+
+def test_strict_mode_is_not_ready_without_its_provider(redis):
+    with WatchedServer(["/local"], cache="{failure_mode: strict, " + redis_cache(redis)[1:]) as server:
+        redis.kill()
+        assert wait_until(lambda: server.request("GET", "/ready")[0] == 503), server.health()
+        assert server.unwell() == {"/local": "down", "redis": "down"} and not server.use("/local")
+        redis.start()
+        assert wait_until(lambda: server.request("GET", "/ready")[0] == 200 and server.use("/local")), server.health()
+
+
+def test_moved_directory_and_held_writer_lock_are_degraded():
+    with WatchedServer(["/local"]) as server, Server() as other:
+        moved = server.data.rename(server.home / "moved")
+        server.post("mount", fstype="localfs", path="/held", config={"local_dir": str(other.data)})
+        assert wait_until(lambda: server.unwell() == {"/local": "degraded", "/held": "degraded"}), server.health()
+        assert server.use("/local") and not server.use("/held") and server.request("GET", "/ready")[0] == 200
+        moved.rename(server.data)
+        assert wait_until(lambda: server.unwell() == {"/held": "degraded"}), server.health()
+
+
+def test_second_writer_is_logged(redis):
+    with WatchedServer(["/local"], cache=redis_cache(redis)) as server:
+        with Server(cache=redis_cache(redis)):  # the same namespace, but another directory
+            assert wait_until(lambda: server.logged("superseded by another writer")), server.stderr()
+            assert server.unwell() == {"redis": "degraded"}
+        server.post("cache/rejoin")
+        assert wait_until(lambda: server.logged("name=redis state=ok")), server.stderr()
+        assert len(server.logged("superseded by another writer")) == 1 and server.unwell() == {}
+
+
+@pytest.mark.integration
+def test_python_module():
+    run_script("outages.py")

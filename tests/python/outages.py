@@ -1,0 +1,73 @@
+"""Checks that the module logs an outage and its end once, and does not poll S3 while it is idle.
+
+Argument: a directory. Prints "done".
+"""
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+
+import oracle
+from recording_proxy import RecordingProxy
+from redis_server import RedisServer
+from s3_test import KEY, SECRET, minio_process
+from support import reserved_port, wait_until
+from workers import config_file
+
+oracle.stand_in_for_openviking()
+import ragfs_python  # noqa: E402
+
+root = Path(sys.argv[1])
+log = root / "log"
+
+
+def logged(text: str) -> int:
+    return log.read_text().count(text)
+
+
+def write(path: str) -> bool:
+    with contextlib.suppress(Exception):
+        client.write(path, b"x")
+        return True
+    return False
+
+
+def expect_outage(name: str, stop, start, writes_succeed: bool) -> None:
+    stop()
+    assert wait_until(lambda: write("/s3/file") == writes_succeed and logged(f"{name} state=down")), log.read_text()
+    health = client.health()
+    assert health["status"] == "degraded" and name in health["problems"], health
+    start()
+    assert wait_until(lambda: logged(f"{name} state=ok")), log.read_text()  # without any call
+    assert logged(f"{name} state=down") == logged(f"{name} state=ok") == 1, log.read_text()
+    assert write("/s3/file")
+
+
+with (reserved_port() as port, minio_process(root, port) as minio, RedisServer() as redis,
+      RecordingProxy(f"http://127.0.0.1:{port}") as proxy):
+    cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {cache}}}}}")
+    client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", "pathlock": {"provider": "memory"},
+                                                     "log": {"level": "WARNING", "output": str(log)}})
+    client.mount("s3fs", "/s3", {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{proxy.port}",
+                                 "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True})
+    requests = len(proxy.requests)
+    # A local directory is polled. Its log line shows that the monitor has run while the client was idle.
+    (root / "files").mkdir()
+    client.mount("localfs", "/local", {"local_dir": str(root / "files")})
+    client.mount("memfs", "/memory")
+    for file in (root / "files").iterdir():
+        file.unlink()
+    (root / "files").rmdir()
+    assert wait_until(lambda: logged("name=/local state=down")), log.read_text()
+    assert len(proxy.requests) == requests, proxy.requests[requests:]
+    client.unmount("/local")
+    assert client.health()["status"] == "healthy"
+    assert [request[:2] for request in proxy.requests[requests:]] == [("GET", "/tree/.ragfs-s3-health")]
+
+    expect_outage("/s3", minio.stop, minio.start, writes_succeed=False)
+    expect_outage("redis", redis.kill, redis.start, writes_succeed=True)
+    client.close()
+    assert not logged("turned off"), log.read_text()
+print("done")
