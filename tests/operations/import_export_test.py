@@ -13,7 +13,7 @@ import pytest
 from database_servers import mariadb, postgresql  # noqa: F401: fixtures
 from roots import (CONFLICT, PERMISSION, USAGE, database_url, make_tree, minio, ragfs, ragfs_json,  # noqa: F401
                    read_tree, s3_root)
-from support import BUILD, wait_until
+from support import BUILD, run, wait_until
 
 MIB = 1 << 20
 TREE = {".abstract.md": b"summary", "empty": b"", "a/b/c/deep.md": b"deep", "a/nothing": None,
@@ -33,7 +33,7 @@ def check_round_trip(folder, root):
     for command in (load, dump):
         assert counts(*command) == (FILES, 0, 0, 0)
         assert counts(*command) == (0, FILES, 0, 0)
-    assert read_tree(target) == read_tree(source)
+    run(["diff", "-rq", source, target])
     # Neither the size nor the time shows these changes.
     for name, content in ((".abstract.md", b"changed"), ("large", TREE["large"][:-1] + b"!")):
         before = (source / name).stat()
@@ -43,7 +43,7 @@ def check_round_trip(folder, root):
     (target / "many" / "1").write_bytes(b"x")
     (target / "many" / "22").write_bytes(b"2")
     assert counts(*dump) == (4, FILES - 4, 0, 0)
-    assert read_tree(target) == read_tree(source)
+    run(["diff", "-rq", source, target])
 
 
 def test_round_trips(tmp_path):
@@ -72,12 +72,13 @@ def test_resumes_after_being_killed_within_a_file(tmp_path):
     tree, target = make_tree(tmp_path / "tree", {}), tmp_path / "target"
     for command, output in ((("import", source), tree), (("export", "/", target), target)):
         # Like SIGKILL, SIGXFSZ ends the process without any cleanup. It arrives in the middle of "b".
-        ragfs("--root", tree, *command, "--jobs", "1", prefix=["prlimit", f"--fsize={5 * MIB}", "--core=0"],
-              code=-signal.SIGXFSZ)
-        partial, finished = sorted(output.iterdir())
-        assert finished.name == "a" and partial.name.startswith(".ragfs-tmp-") and partial.stat().st_size == 5 * MIB
-        assert counts("--root", tree, *command) == (2, 1, 0, 0)
-        assert read_tree(output) == read_tree(source)
+        limited = ["prlimit", f"--fsize={5 * MIB}", "--core=0", BUILD / "ragfs", "--root", tree, *command, "-j", "1"]
+        with subprocess.Popen(limited) as killed:
+            assert os.waitid(os.P_PID, killed.pid, os.WEXITED | os.WNOWAIT).si_status == signal.SIGXFSZ  # a zombie
+            partial, finished = sorted(output.iterdir())
+            assert (finished.name, partial.name[:11], partial.stat().st_size) == ("a", ".ragfs-tmp-", 5 * MIB)
+            assert counts("--root", tree, *command) == (2, 1, 0, 0)
+        run(["diff", "-rq", source, output])
 
 
 def test_file_larger_than_the_memory_limit(tmp_path):
@@ -90,7 +91,7 @@ def test_file_larger_than_the_memory_limit(tmp_path):
     assert counts(*options, "import", source, prefix=limits) == (1, 0, 0, 0)
     assert counts(*options, "import", source, prefix=limits) == (0, 1, 0, 0)
     assert counts(*options, "export", "/", tmp_path / "target", prefix=limits) == (1, 0, 0, 0)
-    subprocess.run(["cmp", source / "huge", tmp_path / "target" / "huge"], check=True)
+    run(["cmp", source / "huge", tmp_path / "target" / "huge"])
 
 
 def test_import_leaves_out_links_and_continues_after_failures(tmp_path):

@@ -41,6 +41,16 @@ std::string machine_token() {
   return fmt::format("{:08x}", static_cast<uint32_t>(hash64(boot)));
 }
 
+// A killed process remains a zombie until it is reaped. In a container without an init process, it never is.
+bool has_exited(pid_t pid) {
+  if (::kill(pid, 0) != 0 && errno == ESRCH) return true;
+  std::ifstream file(fmt::format("/proc/{}/stat", pid));
+  std::string status;
+  std::getline(file, status);
+  const size_t name_end = status.rfind(')');  // the state follows the program's name
+  return name_end != std::string::npos && status.compare(name_end, 3, ") Z") == 0;
+}
+
 }  // namespace
 
 TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
@@ -74,7 +84,7 @@ bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns
   if (name.substr(kPrefix.size(), kMachineDigits) == machine_) {
     const std::string digits(name.substr(kPidOffset, kPidDigits));
     const auto pid = static_cast<pid_t>(std::strtoul(digits.c_str(), nullptr, 16));
-    if (pid > 0 && ::kill(pid, 0) != 0 && errno == ESRCH) return true;
+    if (pid > 0 && pid != ::getpid() && has_exited(pid)) return true;
   }
   return now_ns - mtime_ns > stale_age_ns;
 }
