@@ -80,7 +80,7 @@ if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)
 endif()
 ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
-ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc ragfs/cli/server_client.cc ragfs/cli/commands_disk.cc
+ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc ragfs/cli/server_client.cc
                 DEPS ragfs_server PkgConfig::CURL)
 
 add_executable(ragfs ragfs/cli/main.cc)

@@ -33,11 +33,12 @@ def pytest_collection_finish(session):
 
 @pytest.fixture(autouse=True)
 def private_environment(monkeypatch):
-    """Gives the test its own TMPDIR and XDG_STATE_HOME, and deletes both afterwards."""
+    """Gives the test its own TMPDIR, XDG_STATE_HOME and XDG_RUNTIME_DIR, and deletes them afterwards."""
     with tempfile.TemporaryDirectory(prefix="ragfs-test-") as folder:
         monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
         monkeypatch.setenv("TMPDIR", folder)
         monkeypatch.setenv("XDG_STATE_HOME", f"{folder}/state")
+        monkeypatch.setenv("XDG_RUNTIME_DIR", folder)
         for name in ("RAGFS_CONFIG", "RAGFS_SERVER", "RAGFS_TOKEN"):
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setattr(tempfile, "tempdir", folder)

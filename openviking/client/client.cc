@@ -14,7 +14,11 @@ namespace ragfs::openviking {
 Client::Client(Options options, std::unique_ptr<Instance> instance)
     : options_(std::move(options)),
       instance_(std::move(instance)),
-      mounts_(*instance_, options_),
+      admin_(*instance_),
+      mounts_(*instance_, options_,
+              [this] {
+                if (control_ != nullptr) control_->update_mounts();
+              }),
       locks_(instance_->table(), instance_->locks(), options_.pathlock),
       reader_(*instance_),
       writer_(instance_->table(), instance_->locks(), locks_) {}
@@ -61,6 +65,11 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   auto metrics = serve_metrics(*client->instance_);
   if (!metrics) return std::unexpected(std::move(metrics.error()));
   client->metrics_ = *std::move(metrics);
+  if (auto control = ControlSocket::open(client->admin_, "Python module")) {
+    client->control_ = *std::move(control);
+  } else {
+    warn(control.error().message);
+  }
   return client;
 }
 
@@ -68,6 +77,7 @@ void Client::close() {
   constexpr int64_t kTimeoutMs = 2'000;
   instance_->locks().stop_renewal();
   if (closed_.exchange(true)) return;
+  if (control_ != nullptr) control_->stop();
   instance_->health().stop();            // before the cache is turned off, which it would log
   mounts_.stop_caching();                // for later mounts
   (void)instance_->set_cache_on(false);  // for existing mounts; fails only if there is no cache

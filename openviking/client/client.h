@@ -13,6 +13,8 @@
 #include "openviking/client/client_reader.h"
 #include "openviking/client/client_writer.h"
 #include "openviking/client/options.h"
+#include "ragfs/runtime/admin.h"
+#include "ragfs/runtime/control_socket.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::openviking {
@@ -21,7 +23,8 @@ class MetricsEndpoint;
 
 class Client {
  public:
-  // Starts the cache and, if configured, the metrics endpoint. The client has no mounts yet; add them through mounts().
+  // Starts the cache, the control socket and, if configured, the metrics endpoint. The client has no mounts yet; add
+  // them through mounts().
   static ClientResult<std::unique_ptr<Client>> open(Options options);
   // Releases all leases and calls close().
   ~Client();
@@ -38,7 +41,8 @@ class Client {
   // Requires options().git.s3.
   const FileSystem& git_s3fs() const { return *git_s3fs_; }
 
-  // Closes the cache and stops renewing locks in the background. File operations continue to work. Idempotent.
+  // Closes the control socket and the cache, and stops renewing locks in the background. File operations continue to
+  // work. Idempotent.
   void close();
 
  private:
@@ -46,6 +50,8 @@ class Client {
 
   const Options options_;
   const std::unique_ptr<Instance> instance_;
+  const Admin admin_;
+  std::unique_ptr<ControlSocket> control_;  // may be nullptr
   ClientMounts mounts_;
   ClientLocks locks_;
   ClientReader reader_;

@@ -46,9 +46,10 @@ std::string_view consistency_mode(const AttachReport& report) {
 
 }  // namespace
 
-ClientMounts::ClientMounts(Instance& instance, const Options& options)
+ClientMounts::ClientMounts(Instance& instance, const Options& options, std::function<void()> changed)
     : instance_(instance),
       options_(options),
+      changed_(std::move(changed)),
       resolver_(instance.table()),
       encrypts_(options.keys != nullptr),
       caches_(options.cache_enabled && options.config.cache.provider != "disabled") {}
@@ -111,6 +112,7 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
     for (const std::string& warning : report.warnings) warn(warning);
   }
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
+  changed_();
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
   const bool is_scraped = !instance_.config().python.metrics_listen.empty();
   instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);
@@ -158,6 +160,7 @@ ClientResult<void> ClientMounts::unmount(const std::string& path) {
   if (!mount_path) return std::unexpected(to_client_error(mount_path.error(), "", ClientOp::other));
   if (auto unmounted = instance_.unmount(*mount_path); !unmounted)
     return std::unexpected(to_client_error(unmounted.error(), "", ClientOp::other));
+  changed_();
   return {};
 }
 

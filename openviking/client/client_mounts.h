@@ -5,6 +5,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
@@ -20,8 +21,8 @@ namespace ragfs::openviking {
 
 class ClientMounts {
  public:
-  // Both arguments must outlive this object.
-  ClientMounts(Instance& instance, const Options& options);
+  // `instance` and `options` must outlive this object. `changed` is called after each mount and unmount.
+  ClientMounts(Instance& instance, const Options& options, std::function<void()> changed);
 
   // `parameters` must be an object. Returns a line for the log that names the module, the cache provider and the
   // consistency mode, or "" for a control backend.
@@ -45,6 +46,7 @@ class ClientMounts {
 
   Instance& instance_;
   const Options& options_;
+  const std::function<void()> changed_;
   const PathResolver resolver_;
   const bool encrypts_;       // the client has keys, so all mounts except control backends are encrypted
   std::atomic<bool> caches_;  // new mounts request caching

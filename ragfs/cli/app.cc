@@ -12,6 +12,7 @@
 
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
+#include "ragfs/cli/admin_options.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/storage_options.h"
 #include "ragfs/cli/text.h"
@@ -51,8 +52,7 @@ class CommandLine {
     add_write_commands();
     add_copy_commands();
     add_transfer_commands(session_, [this](auto... arguments) { return add_command(app_, arguments...); });
-    add_cache_commands();
-    add_disk_commands();
+    add_admin_commands(app_, session_, std::bind_front(&CommandLine::add_command, this));
     add_config_commands();
     add_other_commands();
     finalize_options(app_);
@@ -89,7 +89,7 @@ class CommandLine {
     GlobalOptions& options = session_.options();
     app_.add_option("-c,--config", options.config_file, "configuration file")->type_name("FILE");
     add_root_options(app_, options);
-    app_.add_option("--server", options.server, "send `disk` commands to this server (default: $RAGFS_SERVER)")
+    app_.add_option("--server", options.server, "server for cache, disk, stats and doctor (default: $RAGFS_SERVER)")
         ->type_name("URL");
     app_.add_option("--token-file", options.token_file, "file with the token for --server (default: $RAGFS_TOKEN)")
         ->type_name("FILE");
@@ -225,95 +225,6 @@ class CommandLine {
                  "copy onto TO instead of into it; repeats an interrupted copy");
   }
 
-  void add_cache_commands() {
-    CLI::App* cache = app_.add_subcommand("cache", "inspect and control the cache of this process");
-    cache->require_subcommand(1);
-    cache->footer("Each `ragfs` process has its own cache. Use `ragfs shell` to run many commands in one process.");
-    add_command(*cache, "stats", "show hits, misses and other counters",
-                "examples:\n  printf 'cat /a.md\\ncat /a.md\\ncache stats\\n' | ragfs --root . shell",
-                [this] { return run_cache_stats(session_); });
-    add_command(*cache, "off", "turn the cache off and read from the backends",
-                "examples (in `ragfs shell`):\n  cache off",
-                [this] { return run_cache_switch(session_, /*on=*/false); });
-    add_command(*cache, "on", "turn the cache on again; no stale data is served",
-                "examples (in `ragfs shell`):\n  cache on", [this] { return run_cache_switch(session_, /*on=*/true); });
-    add_command(*cache, "flush", "invalidate all cached objects", "examples (in `ragfs shell`):\n  cache flush",
-                [this] { return run_cache_flush(session_); });
-    auto* invalidate = add_command(*cache, "invalidate", "invalidate a file or subtree",
-                                   "examples (in `ragfs shell`):\n  cache invalidate /docs",
-                                   [this] { return run_cache_invalidate(session_, invalidate_path_); });
-    invalidate->add_option("PATH", invalidate_path_, "file or directory to invalidate")->required();
-    add_cache_maintenance_commands(*cache);
-  }
-
-  void add_cache_maintenance_commands(CLI::App& cache) {
-    add_command(cache, "new-epoch", "invalidate all cached objects, including those of earlier runs",
-                "examples:\n  ragfs -c ragfs.yaml cache new-epoch\n"
-                "Run this after restoring a backup. Stop the server first, or use its API.",
-                [this] { return run_cache_new_epoch(session_); });
-    add_command(cache, "rejoin", "resume caching after another writer was detected",
-                "examples (in `ragfs shell`):\n  cache rejoin\n"
-                "Stop the other writer first. For a server, use POST /api/v1/cache/rejoin.",
-                [this] { return run_cache_rejoin(session_); });
-    auto* verify =
-        add_command(cache, "verify", "compare cached objects with the backends",
-                    "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
-                    "exit code 1: some objects differed and have been invalidated",
-                    [this] { return run_cache_verify(session_, verify_path_); });
-    verify->add_option("PATH", verify_path_, "file or subtree to verify (default: /)");
-    auto* top =
-        add_command(cache, "top", "show the most frequently read paths",
-                    "examples:\n  ragfs -c ragfs.yaml cache top\n  ragfs -c ragfs.yaml cache top /local/acct -n 50\n"
-                    "Counts are estimated by sampling. Reads from the last run that shut down cleanly count less.",
-                    [this] { return run_cache_top(session_, top_path_, top_limit_); });
-    top->add_option("PATH", top_path_, "restrict to this subtree (default: /)");
-    top->add_option("-n,--number", top_limit_, "maximum number of paths")->check(CLI::Range(1, 100'000));
-    auto* warm = add_command(
-        cache, "warm", "load the most frequently read paths into the cache",
-        "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct\n"
-        "Needs a cache that outlives the process, such as Redis. For a server, use POST /api/v1/cache/warm.",
-        [this] { return run_cache_warm(session_, warm_path_); });
-    warm->add_option("PATH", warm_path_, "restrict to this subtree (default: /)");
-    auto* purge =
-        add_command(cache, "purge", "erase the cached data of one account",
-                    "examples:\n"
-                    "  ragfs -c ragfs.yaml cache purge --account acct1\n"
-                    "Erases the data from memory, cache disks and Redis. The account's files are not changed,\n"
-                    "and later reads cache them again. An account is the first path component below a mount.",
-                    [this] { return run_cache_purge(session_, purge_account_); });
-    purge->add_option("--account", purge_account_, "name of the account")->required();
-  }
-
-  void add_disk_commands() {
-    CLI::App* disk = app_.add_subcommand("disk", "list, drain and attach the cache disks of a running server");
-    disk->require_subcommand(1);
-    disk->footer("These commands need --server, and a token with the admin scope if the server has tokens.");
-    add_command(*disk, "list", "show the state and usage of each cache disk",
-                "examples:\n  ragfs --server http://127.0.0.1:8080 disk list", [this] {
-                  if constexpr (feature::kServer.built) return run_disk_list(session_);
-                  return report_no_server_support("disk list");
-                });
-    auto* drain = add_command(*disk, "drain", "take a cache disk out of service",
-                              "examples:\n  ragfs disk drain --grace 30 /mnt/cache && umount /mnt/cache\n"
-                              "Returns when the disk can be unmounted. It stays out of service until `disk attach`.",
-                              [this] {
-                                if constexpr (feature::kServer.built) return run_disk_drain(session_, disk_, grace_s_);
-                                return report_no_server_support("disk drain");
-                              });
-    drain->add_option("DIRECTORY", disk_, "the disk's directory, as shown by `disk list`")->required();
-    drain->add_option("--grace", grace_s_, "keep serving reads from the disk for this long (default: 0)")
-        ->type_name("SECONDS")
-        ->check(CLI::Range(0.0, 3600.0).description(""));
-    auto* attach = add_command(*disk, "attach", "test a cache disk and put it into service",
-                               "examples:\n  mount /dev/sdb1 /mnt/cache && ragfs disk attach /mnt/cache\n"
-                               "The disk starts empty, because its old objects may be stale.",
-                               [this] {
-                                 if constexpr (feature::kServer.built) return run_disk_attach(session_, disk_);
-                                 return report_no_server_support("disk attach");
-                               });
-    attach->add_option("DIRECTORY", disk_, "the disk's directory, as shown by `disk list`")->required();
-  }
-
   ExitCode report_no_server_support(std::string_view command) {
     return session_.console().report(command, ErrorCode::not_supported, feature::kServer.missing_message());
   }
@@ -354,7 +265,7 @@ class CommandLine {
     serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
     serve->add_flag("--insecure", serve_.insecure, "allow a non-loopback address without tokens or TLS");
     add_command(
-        app_, "doctor", "check configuration, backends and provider",
+        app_, "doctor", "check configuration, backends, provider and running processes",
         "examples:\n  ragfs -c ragfs.yaml doctor\n  ragfs doctor --config ~/.openviking/ov.conf\n"
         "For an ov.conf, it also reports which module OpenViking will load and which settings are not supported.",
         [this] { return run_doctor(session_); });
@@ -401,14 +312,6 @@ class CommandLine {
   CpOptions cp_;
   TourOptions tour_;
   ServeOptions serve_;
-  std::string invalidate_path_;
-  std::string verify_path_ = "/";
-  std::string top_path_ = "/";
-  size_t top_limit_ = 20;
-  std::string warm_path_ = "/";
-  std::string purge_account_;
-  std::string disk_;
-  double grace_s_ = 0;
   std::string check_file_;
   std::string shell_;
   std::string prefix_;
@@ -474,40 +377,16 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   return session.console().report(in_subcommand ? command : "usage", ErrorCode::invalid_argument, message);
 }
 
-// Checks that `disk` commands have a server, and that no other command silently ignores one.
-Result<void> check_server(Session& session, const CLI::App& app) {
-  const std::string command = app.get_subcommands().front()->get_name();
-  const bool has_server = !session.server_url().empty();
-  if (command == "disk") {
-    if (has_server) return {};
-    return fail(ErrorCode::invalid_argument,
-                "`disk` commands need a running server; use --server URL or set RAGFS_SERVER");
-  }
-  if (app.count("--server") > 0) {
-    return fail(ErrorCode::invalid_argument, fmt::format("`{}` does not support --server; only `disk` does", command));
-  }
-  constexpr std::array kWithoutTarget = {"serve", "config", "version", "completion", "complete-paths", "page"};
-  if (!has_server || session.in_shell() || std::ranges::count(kWithoutTarget, command) > 0) return {};
-  const std::string unsupported = fmt::format("`{}` does not support RAGFS_SERVER", command);
-  if (app.count("--root") == 0 && app.count("--config") == 0) {
-    return fail(ErrorCode::invalid_argument, unsupported + "; unset it, or select a tree with --root or --config");
-  }
-  session.console().warn(command, unsupported + "; opening " + session.source() + " in this process");
-  return {};
-}
-
 // Returns a global option on this command line that its command would ignore, or "".
 std::string ignored_global_option(const CLI::App& app) {
   const std::string command = app.get_subcommands().front()->get_name();
   const auto is_one_of = [&](std::initializer_list<std::string_view> names) {
     return std::ranges::count(names, command) > 0;
   };
-  if (app.count("--timeout") > 0 && is_one_of({"serve", "doctor"})) return "--timeout";
-  if (command != "disk" && app.count("--token-file") > 0) return "--token-file";
-  for (const char* option : {"--root", "--config", "--durability"}) {
-    if (command == "disk" && app.count(option) > 0) return option;
-  }
-  const bool supports_bypass = !is_one_of({"serve", "tour", "cache", "disk", "config", "version", "completion"});
+  if (app.count("--timeout") > 0 && command == "serve") return "--timeout";
+  if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats"})) return "--durability";
+  const bool supports_bypass =
+      !is_one_of({"serve", "tour", "cache", "disk", "stats", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
@@ -565,7 +444,9 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   if (auto valid = check_root_options(session.options()); !valid) {
     return session.console().report("usage", valid.error());
   }
-  if (auto valid = check_server(session, line.app()); !valid) return session.console().report("usage", valid.error());
+  if (auto valid = check_target_options(session, line.app()); !valid) {
+    return session.console().report("usage", valid.error());
+  }
   if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, option + " has no effect on this command");
   }

@@ -125,6 +125,13 @@ ExitCode run_mkdir(Session& session, const MkdirOptions& options);
 
 ExitCode run_touch(Session& session, const std::vector<std::string>& raw_paths);
 
+// The commands `stats`, `cache` and `disk` act on running processes (admin_command.h).
+struct StatsOptions {
+  bool watch = false;
+  double interval_s = 1;
+};
+ExitCode run_stats(Session& session, const StatsOptions& options);
+
 ExitCode run_cache_stats(Session& session);
 ExitCode run_cache_switch(Session& session, bool on);
 ExitCode run_cache_flush(Session& session);
@@ -136,7 +143,6 @@ ExitCode run_cache_top(Session& session, const std::string& path, size_t limit);
 ExitCode run_cache_warm(Session& session, const std::string& path);
 ExitCode run_cache_purge(Session& session, const std::string& account);
 
-// These three call a running server.
 ExitCode run_disk_list(Session& session);
 ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s);
 ExitCode run_disk_attach(Session& session, const std::string& directory);

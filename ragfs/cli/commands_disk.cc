@@ -1,13 +1,12 @@
-// The `disk` commands: list, drain and attach the cache disks of a running server.
+// The `disk` commands: list, drain and attach the cache disks of running processes.
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <cmath>
-#include <functional>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/admin_command.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/cli/server_client.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -15,36 +14,13 @@ namespace {
 
 constexpr int64_t kDrainTimeoutMs = 60'000;  // after the grace period, unless --timeout is given
 
-// Runs `call` and prints its result, with `print` unless --json is given.
-ExitCode run_on_server(Session& session, std::string_view command,
-                       const std::function<Result<Json>(const ServerClient&, Deadline)>& call,
-                       const std::function<void(Console&, const Json&)>& print) {
-  Console& console = session.console();
-  // The usual hints are about files, so none is shown.
-  const auto report = [&](const Error& error) { return console.report(command, error, ""); };
-  const Result<ServerClient> client = ServerClient::create(session);
-  if (!client) return report(client.error());
-  try {
-    const Result<Json> reply = call(*client, session.context().deadline);
-    if (!reply) return report(reply.error());
-    if (console.json()) {
-      console.print_json(*reply);
-    } else {
-      print(console, *reply);
-    }
-  } catch (const Json::exception& error) {
-    return report({ErrorCode::serialization, fmt::format("unexpected response from the server: {}", error.what())});
-  }
-  return ExitCode::ok;
-}
-
 std::string disk_field(const Console& console, const Json& disk, const char* name) {
   return console.name(disk.at(name).get<std::string>());
 }
 
 void print_disks(Console& console, const Json& reply) {
   const Json& disks = reply.at("disks");
-  if (disks.empty()) return console.line("the server's cache has no local disks");
+  if (disks.empty()) return console.line("the cache has no local disks");
   size_t width = std::string_view("DIRECTORY").size();
   for (const Json& disk : disks) width = std::max(width, disk_field(console, disk, "directory").size());
   constexpr std::string_view kRow = "{:<{}}  {:<9}  {:>11}  {:>10}  {:>10}";
@@ -58,46 +34,43 @@ void print_disks(Console& console, const Json& reply) {
   }
 }
 
-// Repeats the request until the disk can be unmounted. The loop needs no sleep: the server waits for the drain, for up
-// to kDrainWaitMs (server/api_disks.cc), before it replies with `can_unmount: false`.
-Result<Json> drain_and_wait(const ServerClient& client, const std::string& directory, int64_t grace_ms,
-                            Deadline deadline) {
-  if (deadline.is_never()) deadline = Deadline::in_ms(grace_ms + kDrainTimeoutMs);
+// Repeats the call until the disk can be unmounted. The loop needs no sleep: the process waits for the drain, for up to
+// kDrainWaitMs (runtime/admin.cc), before it replies with `can_unmount: false`.
+Result<Json> drain_and_wait(const AdminTarget& target, const Json& arguments, Deadline deadline) {
+  if (deadline.is_never()) deadline = Deadline::in_ms(arguments.at("grace_ms").get<int64_t>() + kDrainTimeoutMs);
   while (true) {
-    Result<Json> reply = client.post("/disks/drain", {{"directory", directory}, {"grace_ms", grace_ms}}, deadline);
-    if (!reply && reply.error().code == ErrorCode::timeout && deadline.expired()) {
+    Result<Json> reply = target.call("disks/drain", arguments, deadline);
+    if (reply ? reply->at("can_unmount").get<bool>() : reply.error().code != ErrorCode::timeout) return reply;
+    if (deadline.expired()) {
       return fail(ErrorCode::timeout,
                   fmt::format("{} cannot be unmounted yet. A drain that has started continues; see `ragfs disk list`",
-                              directory));
+                              arguments.at("directory").get<std::string>()));
     }
-    if (!reply || reply->at("can_unmount").get<bool>()) return reply;
+    if (!reply) return reply;
   }
 }
 
 }  // namespace
 
 ExitCode run_disk_list(Session& session) {
-  const auto call = [](const ServerClient& client, Deadline deadline) { return client.get("/disks", deadline); };
-  return run_on_server(session, "disk list", call, print_disks);
+  return run_admin_command(session, {.name = "disk list", .operation = "disks", .print = print_disks}, Json::object());
 }
 
 ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s) {
-  const auto call = [&](const ServerClient& client, Deadline deadline) {
-    return drain_and_wait(client, directory, std::llround(grace_s * 1000), deadline);
-  };
-  return run_on_server(session, "disk drain", call, [&](Console& console, const Json& reply) {
+  const auto print = [&](Console& console, const Json& reply) {
     console.line(fmt::format("{} is {} and can be unmounted", console.name(directory),
                              disk_field(console, reply.at("disk"), "state")));
-  });
+  };
+  return run_admin_command(session, {.name = "disk drain", .print = print, .call = drain_and_wait},
+                           {{"directory", directory}, {"grace_ms", std::llround(grace_s * 1000)}});
 }
 
 ExitCode run_disk_attach(Session& session, const std::string& directory) {
-  const auto call = [&](const ServerClient& client, Deadline deadline) {
-    return client.post("/disks/attach", {{"directory", directory}}, deadline);
-  };
-  return run_on_server(session, "disk attach", call, [&](Console& console, const Json& disk) {
+  const auto print = [&](Console& console, const Json& disk) {
     console.line(fmt::format("{} is {}", console.name(directory), disk_field(console, disk, "state")));
-  });
+  };
+  return run_admin_command(session, {.name = "disk attach", .operation = "disks/attach", .print = print},
+                           {{"directory", directory}});
 }
 
 }  // namespace ragfs::cli

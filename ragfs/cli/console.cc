@@ -132,7 +132,8 @@ ExitCode Console::report(std::string_view command, const Error& error, std::stri
     return code;
   }
   const bool color = use_color(err_terminal_);
-  const bool omit_kind = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument;
+  const bool omit_kind = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument ||
+                         error.sys_errno == ESRCH;  // no process is running, which is no failure of a provider
   const std::string message = omit_kind ? error.message : error.text();
   // A configuration error has one line per problem. Each line gets the prefix.
   std::string text;

@@ -26,16 +26,18 @@ constexpr ExitCodeRow kExitCodeRows[] = {
     {ExitCode::config, "config", "The configuration file is missing or invalid."},
     {ExitCode::permission, "permission", "Permission denied, or the tree is read-only for this process."},
     {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
-    {ExitCode::cache, "cache", "The cache provider is unusable, or a cache update failed in strict mode."},
+    {ExitCode::cache, "cache", "The cache is unusable, no process is running, or a strict cache update failed."},
     {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},
     {ExitCode::conflict, "conflict", "The path already exists, is not empty, or has the wrong file type."},
     {ExitCode::unsupported, "unsupported", "This build or backend does not support the operation."},
 };
 
 constexpr const char* kCacheNote =
-    "Each `ragfs` command is a separate process with its own cache. Therefore `cache on`, `off` and `rejoin` work\n"
-    "only inside `ragfs shell`. Outside it, `flush`, `invalidate`, `new-epoch`, `warm` and `purge` need a provider\n"
-    "that outlives the process, such as Redis. While a server owns the cache, use its HTTP API.\n";
+    "`stats`, `cache`, `disk` and `doctor` act on each local process that serves the selected tree: `ragfs serve`,\n"
+    "`ragfs shell`, or the Python module in OpenViking. With `--server` they act on that server, and inside\n"
+    "`ragfs shell` on the shell's own cache. If no process is running, they fail with exit code 6. The exceptions are\n"
+    "`doctor`, and `cache flush`, `invalidate`, `new-epoch`, `verify`, `top`, `warm` and `purge` on a cache that\n"
+    "outlives processes, such as Redis or a cache disk.\n";
 
 // Escapes hyphens, backslashes, and a leading dot or quote, which roff would interpret.
 std::string escape_roff(std::string_view text) {
@@ -62,7 +64,7 @@ std::string cli_markdown() {
   for (const ExitCodeRow& row : kExitCodeRows) {
     out += fmt::format("| {} | {} | {} |\n", static_cast<int>(row.code), row.name, row.description);
   }
-  out += "\n## The cache of a process\n\n";
+  out += "\n## Running processes\n\n";
   out += kCacheNote;
   for (const CommandDescription& command : describe_commands()) {
     out += command.name.empty() ? "\n## Global options\n" : fmt::format("\n## ragfs {}\n", command.name);

@@ -14,7 +14,9 @@ namespace ragfs::cli {
 namespace {
 
 constexpr long kConnectTimeoutMs = 10'000;
-constexpr int64_t kMaxCallMs = 300'000;  // if the command has no time limit
+// These two apply if the command has no time limit.
+constexpr int64_t kMaxQueryMs = 30'000;
+constexpr int64_t kMaxCallMs = 300'000;
 constexpr size_t kMaxResponseBytes = size_t{64} << 20;
 
 Result<std::string> read_token(const std::string& file) {
@@ -36,16 +38,11 @@ size_t append_response(char* data, size_t size, size_t count, void* response) {
   return size * count;
 }
 
-// Rebuilds the Error that the server passed to error_reply() (server/reply.cc). `kind` names the error code. `text`
-// starts with the code's label, which is removed here because Error::text() adds it again.
-Error error_from_reply(const std::string& kind, std::string_view text) {
-  for (size_t i = 0; i < kErrorCodeCount; ++i) {
-    const auto code = static_cast<ErrorCode>(i);
-    if (kind_name(code) != kind) continue;
-    const std::string label = fmt::format("{}: ", kind_label(code));
-    return {code, std::string(text.starts_with(label) ? text.substr(label.size()) : text)};
-  }
-  return {ErrorCode::io, std::string(text)};
+// Percent-encodes every byte except the slash.
+std::string encode_query_value(std::string_view value) {
+  std::string encoded;
+  for (const char c : value) encoded += c == '/' ? "/" : fmt::format("%{:02X}", static_cast<unsigned char>(c));
+  return encoded;
 }
 
 }  // namespace
@@ -62,13 +59,18 @@ Result<ServerClient> ServerClient::create(Session& session) {
   return ServerClient(std::move(url), *std::move(token));
 }
 
-Result<Json> ServerClient::get(std::string_view route, Deadline deadline) const { return call(route, "", deadline); }
-
-Result<Json> ServerClient::post(std::string_view route, const Json& body, Deadline deadline) const {
-  return call(route, dump(body), deadline);
+Result<Json> ServerClient::call(std::string_view operation, const Json& arguments, Deadline deadline) const {
+  if (!Admin::is_query(operation)) return send(operation, arguments.empty() ? "" : dump(arguments), deadline);
+  std::string route(operation);
+  for (const auto& [name, value] : arguments.items()) {
+    route += fmt::format("{}{}={}", route.contains('?') ? '&' : '?', name,
+                         encode_query_value(value.is_string() ? value.get<std::string>() : dump(value)));
+  }
+  return send(route, std::nullopt, deadline.is_never() ? Deadline::in_ms(kMaxQueryMs) : deadline);
 }
 
-Result<Json> ServerClient::call(std::string_view route, const std::string& body, Deadline deadline) const {
+Result<Json> ServerClient::send(std::string_view route, const std::optional<std::string>& body,
+                                Deadline deadline) const {
   const std::unique_ptr<CURL, decltype(&curl_easy_cleanup)> handle(curl_easy_init(), curl_easy_cleanup);
   const std::unique_ptr<curl_slist, decltype(&curl_slist_free_all)> headers(
       curl_slist_append(nullptr, "Content-Type: application/json"), curl_slist_free_all);
@@ -78,7 +80,7 @@ Result<Json> ServerClient::call(std::string_view route, const std::string& body,
   char problem[CURL_ERROR_SIZE] = {};
   // Rounded up, because libcurl treats 0 as no timeout.
   const int64_t timeout_ms = deadline.is_never() ? kMaxCallMs : deadline.remaining_ns() / 1'000'000 + 1;
-  curl_easy_setopt(curl, CURLOPT_URL, fmt::format("{}/api/v1{}", url_, route).c_str());
+  curl_easy_setopt(curl, CURLOPT_URL, fmt::format("{}/api/v1/{}", url_, route).c_str());
   curl_easy_setopt(curl, CURLOPT_PROXY, "");  // ignore $http_proxy and similar variables
   curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, kConnectTimeoutMs);
@@ -93,9 +95,9 @@ Result<Json> ServerClient::call(std::string_view route, const std::string& body,
     curl_easy_setopt(curl, CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
     curl_easy_setopt(curl, CURLOPT_XOAUTH2_BEARER, token_.c_str());
   }
-  if (!body.empty()) {
+  if (body) {
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers.get());
-    curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body.c_str());
+    curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body->c_str());
   }
   if (const CURLcode code = curl_easy_perform(curl); code != CURLE_OK) {
     const char* reason = problem[0] != '\0' ? static_cast<const char*>(problem) : curl_easy_strerror(code);

@@ -5,6 +5,7 @@
 // Thread safety: immutable.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -20,15 +21,14 @@ class ServerClient {
   // Errors: invalid_argument (the URL or the token is malformed); config (the token file is unreadable).
   static Result<ServerClient> create(Session& session);
 
-  // `route` is relative to /api/v1, such as "/disks". Both return the JSON object of a successful response.
+  // Calls the route of an operation (runtime/admin.h), and returns the JSON object of a successful response.
   // Errors: those that the server reports; network; timeout; serialization (not a response of RAGFS).
-  Result<Json> get(std::string_view route, Deadline deadline) const;
-  Result<Json> post(std::string_view route, const Json& body, Deadline deadline) const;
+  Result<Json> call(std::string_view operation, const Json& arguments, Deadline deadline) const;
 
  private:
   ServerClient(std::string url, std::string token) : url_(std::move(url)), token_(std::move(token)) {}
-  // An empty `body` means GET.
-  Result<Json> call(std::string_view route, const std::string& body, Deadline deadline) const;
+  // `route` is relative to /api/v1/. Without a `body`, the method is GET.
+  Result<Json> send(std::string_view route, const std::optional<std::string>& body, Deadline deadline) const;
   Result<Json> parse_response(long status, const std::string& text) const;
 
   std::string url_;    // without a trailing slash

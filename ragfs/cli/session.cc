@@ -34,8 +34,9 @@ std::string Session::config_file() const {
 std::string Session::source() const { return options_.root.empty() ? config_file() : describe_root(options_.root); }
 
 std::string Session::server_url() const {
+  const bool has_tree = in_shell_ || !options_.root.empty() || !options_.config_file.empty();
   const char* from_environment = std::getenv("RAGFS_SERVER");
-  return options_.server.empty() && from_environment != nullptr ? from_environment : options_.server;
+  return options_.server.empty() && !has_tree && from_environment != nullptr ? from_environment : options_.server;
 }
 
 std::string Session::command_prefix() const {
@@ -83,6 +84,13 @@ Result<Instance*> Session::instance() {
   if (!opened) return std::unexpected(opened.error());
   instance_ = std::move(*opened);
   return instance_.get();
+}
+
+Result<const Admin*> Session::admin() {
+  const Result<Instance*> opened = instance();
+  if (!opened) return std::unexpected(opened.error());
+  if (admin_ == nullptr) admin_ = std::make_unique<Admin>(**opened);
+  return admin_.get();
 }
 
 void Session::report_config_warnings(std::string_view command) {

@@ -13,6 +13,7 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
+#include "ragfs/runtime/admin.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::cli {
@@ -50,7 +51,7 @@ class Session {
 
   // Returns the configuration file or --root without its password, for messages.
   std::string source() const;
-  // Returns --server, else $RAGFS_SERVER, else "".
+  // Returns --server, else "" if --root, --config or a shell selects a tree, else $RAGFS_SERVER, else "".
   std::string server_url() const;
   // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
   // --durability. `mounts` says whether a configuration without mounts is an error.
@@ -58,6 +59,8 @@ class Session {
   Result<Config> load(MountsNeeded mounts = MountsNeeded::yes) const;
   // Returns the instance, which the session owns. Creates --cache-dir. Errors: those of load() and Instance::open().
   Result<Instance*> instance();
+  // Returns the administrative operations of instance(), with the same errors.
+  Result<const Admin*> admin();
 
   // Prints the warnings of the configuration, once per session. instance() must have succeeded.
   void report_config_warnings(std::string_view command);
@@ -74,6 +77,7 @@ class Session {
   bool in_shell_ = false;
   bool warnings_reported_ = false;
   std::unique_ptr<Instance> instance_;
+  std::unique_ptr<Admin> admin_;
 };
 
 }  // namespace ragfs::cli

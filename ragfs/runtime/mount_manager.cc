@@ -18,6 +18,8 @@ bool locations_overlap(const std::string& a, const std::string& b) {
   return !a.empty() && !b.empty() && (location_contains(a, b) || location_contains(b, a));
 }
 
+}  // namespace
+
 std::string detail_of(const MountConfig& mount) {
   if (mount.type == "s3fs") {
     return fmt::format("{}{}{}{}{}", mount.s3.bucket, mount.s3.prefix.empty() ? "" : "/", mount.s3.prefix,
@@ -30,8 +32,6 @@ std::string detail_of(const MountConfig& mount) {
   if (mount.type == "queuefs") return mount.queue.in_redis ? "Redis" : mount.queue.db_path;
   return mount.local_dir;
 }
-
-}  // namespace
 
 Storage storage_of(const MountConfig& mount) {
   if (mount.type == "queuefs" && mount.queue.in_redis) return Storage::redis;
@@ -110,7 +110,9 @@ Result<void> MountManager::attach(const OpenedMount& mount, CacheLayer* cache, c
   };
   if (mount.backend->traits().control) return publish_as(mount.backend);
 
-  const auto storage = cache->wrap(mount, *path, report.cached, report.warnings);
+  const auto counted = std::make_shared<StatsFileSystem>(mount.backend);
+  record.backend_calls = std::shared_ptr<const OperationStats>(counted, &counted->stats());
+  const auto storage = cache->wrap({mount.config, counted, mount.location}, *path, report.cached, report.warnings);
   if (!storage) return mount_error(options.error_prefix, storage.error());
   record.status.cached = report.cached;
   record.cache = cache;
@@ -177,7 +179,7 @@ std::vector<MountStatus> MountManager::statuses() const {
 std::vector<MountedBackend> MountManager::backends() const {
   std::vector<MountedBackend> all;
   const ForkSafeLock lock(mutex_);
-  for (const Record& record : records_) all.push_back({record.status.path, record.backend});
+  for (const Record& record : records_) all.push_back({record.status.path, record.backend, record.backend_calls});
   return all;
 }
 

@@ -1,7 +1,7 @@
 // MountManager: builds the layers around each backend and keeps the mount table of an Instance.
 //
-// From the outside in, the layers are StatsFileSystem, EncryptedFileSystem (optional) and CachedFileSystem. A control
-// backend, whose files are commands or status rather than stored data (such as queuefs), gets only StatsFileSystem.
+// From the outside in, the layers are StatsFileSystem, EncryptedFileSystem (optional), CachedFileSystem and another
+// StatsFileSystem. A control backend, whose files are commands or status (such as queuefs), gets only the first.
 // Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
@@ -47,6 +47,7 @@ struct MountOperations {
 struct MountedBackend {
   std::string path;
   std::shared_ptr<const FileSystem> backend;
+  std::shared_ptr<const OperationStats> calls;  // that have reached it; nullptr for a control backend
 };
 
 struct AttachOptions {
@@ -97,6 +98,7 @@ class MountManager {
     CacheLayer* cache = nullptr;                  // nullptr for a control backend
     const FileSystem* wrapped_backend = nullptr;  // the result of CacheLayer::wrap()
     const FileSystem* top_layer = nullptr;        // the entry in table_
+    std::shared_ptr<const OperationStats> backend_calls;
   };
 
   // Adds the encryption and the statistics to `storage`, and enters the result in the tables.
@@ -115,6 +117,9 @@ class MountManager {
 
 // `mount` must come from MountManager::table().
 MountOperations operations_of(const Mount& mount);
+
+// Returns the MountStatus::detail of a mount.
+std::string detail_of(const MountConfig& mount);
 
 // The directory or bucket prefix of a mount, as an absolute path; "" for other backends. If one location contains
 // another, the two mounts share files.

@@ -15,8 +15,8 @@ void add_batch_routes(Router& router);   // read_many, stat_many, abstracts, con
 void add_search_routes(Router& router);  // grep, glob, tree, digest
 void add_handle_routes(Router& router);  // handles
 void add_mount_routes(Router& router);   // mounts, plugins
-void add_disk_routes(Router& router);    // the cache's local disks
-void add_status_routes(Router& router);  // health, ready, version, metrics, cache
+void add_admin_routes(Router& router);   // status, cache, disks
+void add_status_routes(Router& router);  // health, ready, version, metrics
 
 // Returns the problems in `report`, and those of the server itself. The server is healthy if there are none.
 std::vector<std::string> health_problems(Services& services, const HealthReport& report);

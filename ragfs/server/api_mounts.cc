@@ -94,6 +94,7 @@ HttpResponse mount(Services& services, Call& call) {
   const auto done = services.instance.mount(*parsed);
   if (!done) return error_reply(done.error());
   services.handles.invalidate_below(*path);  // open handles become stale: the new mount hides their files
+  if (services.control != nullptr) services.control->update_mounts();
   return message_reply("plugin mounted");
 }
 
@@ -107,6 +108,7 @@ HttpResponse unmount(Services& services, Call& call) {
   const auto done = services.instance.unmount(*path);
   if (!done) return error_reply(done.error());
   services.handles.invalidate_below(*path);
+  if (services.control != nullptr) services.control->update_mounts();
   return message_reply("plugin unmounted");
 }
 

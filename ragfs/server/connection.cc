@@ -334,6 +334,8 @@ void Connection::log_failure(const HttpResponse& response, const Admission& admi
 void Connection::log(const HttpResponse& response, const Admission& admission, bool complete) {
   const int64_t duration_ns = Clock::system().monotonic_ns() - request_start_ns_;
   services_.counters.record_response(response.status, duration_ns);
+  const Access access = admission.route == nullptr ? Access::open : admission.route->access;
+  if (access == Access::read || access == Access::write) services_.file_latency.add(duration_ns);
   add(services_.counters.body_bytes_out, sent_bytes_);
   if (!log_.enabled()) return;
   AccessEntry entry;

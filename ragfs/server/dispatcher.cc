@@ -82,7 +82,7 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_search_routes(router_);
   add_handle_routes(router_);
   add_mount_routes(router_);
-  add_disk_routes(router_);
+  add_admin_routes(router_);
   add_status_routes(router_);
   add_openapi_routes(router_, services.version, has_tokens_);
   rules_ = RequestRules::for_routes(router_);

@@ -222,6 +222,11 @@ Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const 
   (void)instance.health().check_now(Deadline::never());  // so that the first /ready is true
   instance.health().start(HealthMonitor::Polling::periodic);
   Impl& server = *impl;
+  if (auto control = ControlSocket::open(server.services.admin, "ragfs serve")) {
+    server.services.control = *std::move(control);
+  } else {
+    instance.log()->write(LogLevel::warn, "action=no_control_socket - " + control.error().message);
+  }
   server.loops.front()->post([&server] {
     server.run_periodic_tasks();
     server.accept();
@@ -301,6 +306,7 @@ bool HttpServer::stop(Deadline deadline) {
   for (const auto& loop : server.loops) loop->post([&loop] { loop->close_all(); });
   (void)connections.wait_until_empty(Deadline::never());  // closing has cancelled their requests
   server.services.pool.stop();
+  if (server.services.control != nullptr) server.services.control->stop();
   for (const auto& loop : server.loops) loop->stop();
   server.log->flush();
   return drained;

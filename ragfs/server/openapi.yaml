@@ -919,6 +919,17 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Capabilities'}}}
         <<: *common_errors
 
+  /api/v1/status:
+    get:
+      operationId: status
+      summary: Get the totals from which rates, hit ratio and latency are computed, and the usage of each cache tier.
+      <<: *needs_metrics
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Status'}}}
+        <<: *common_errors
+
   /api/v1/cache/stats:
     get:
       operationId: cacheStats
@@ -1005,6 +1016,81 @@ paths:
       <<: *needs_admin
       responses:
         '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/off:
+    post:
+      operationId: turnCacheOff
+      summary: Turn the cache off and read from the backends.
+      <<: *needs_admin
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/on:
+    post:
+      operationId: turnCacheOn
+      summary: Turn the cache on again.
+      <<: *needs_admin
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/flush:
+    post:
+      operationId: flushCache
+      summary: Invalidate all cached entries, without waiting for the next epoch.
+      <<: *needs_admin
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/verify:
+    post:
+      operationId: verifyCache
+      summary: Compare the cached entries at and below a path with the backends, and invalidate those that differ.
+      <<: *needs_admin
+      x-scan: true
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/VerifyReport'}}}
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/purge:
+    post:
+      operationId: purgeAccount
+      summary: Erase an account's cached data from all tiers. After a timeout, repeat the request.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [account]
+              properties:
+                account: {type: string, minLength: 1}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Purged'}}}
         '501': *error
         <<: *common_errors
 
@@ -1207,8 +1293,9 @@ components:
     HotKeys:
       type: object
       additionalProperties: false
-      required: [keys]
+      required: [keys, more]
       properties:
+        more: {type: boolean}
         keys:
           type: array
           items:
@@ -1244,6 +1331,81 @@ components:
       properties:
         can_unmount: {type: boolean}
         disk: {$ref: '#/components/schemas/Disk'}
+    VerifyReport:
+      type: object
+      additionalProperties: false
+      required: [scanned_paths, objects, unreadable, skipped_directories, mismatches, mismatched_paths]
+      properties:
+        scanned_paths: {type: integer, minimum: 0}
+        objects: {type: integer, minimum: 0}
+        unreadable: {type: integer, minimum: 0}
+        skipped_directories: {type: integer, minimum: 0}
+        mismatches: {type: integer, minimum: 0}
+        mismatched_paths: {type: array, items: {type: string}}
+    Purged:
+      type: object
+      additionalProperties: false
+      required: [erased]
+      properties:
+        erased: {type: integer, minimum: 0}
+    Histogram:
+      description: Bucket i counts the latencies below 2^(i + 7) ns that no earlier bucket counts.
+      type: object
+      additionalProperties: false
+      required: [count, sum_ns, buckets]
+      properties:
+        count: {type: integer, minimum: 0}
+        sum_ns: {type: integer, minimum: 0}
+        buckets: {type: array, items: {type: integer, minimum: 0}}
+    Status:
+      description: Totals since the start. They can decrease after an unmount.
+      type: object
+      additionalProperties: false
+      required: [version, uptime_ms, requests, cache, backend, tiers]
+      properties:
+        version: {type: string}
+        uptime_ms: {type: integer, minimum: 0}
+        requests:
+          description: The calls to all mounts, and the latency of the HTTP requests that read or write files.
+          type: object
+          additionalProperties: false
+          required: [total, errors, latency]
+          properties:
+            total: {type: integer, minimum: 0}
+            errors: {type: integer, minimum: 0}
+            latency: {$ref: '#/components/schemas/Histogram'}
+        cache:
+          type: object
+          additionalProperties: false
+          required: [configured, 'on', provider, availability, hits, misses]
+          properties:
+            configured: {type: boolean}
+            'on': {type: boolean}
+            provider: {type: string}
+            availability: {type: string}
+            hits: {type: integer, minimum: 0}
+            misses: {type: integer, minimum: 0}
+        backend:
+          description: The calls that reached a backend, and the latency of the reads and listings of cache misses.
+          type: object
+          additionalProperties: false
+          required: [requests, latency]
+          properties:
+            requests: {type: integer, minimum: 0}
+            latency: {$ref: '#/components/schemas/Histogram'}
+        tiers:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [kind, name, state, objects, used_bytes, capacity_bytes]
+            properties:
+              kind: {type: string, enum: [near, memory, disk]}
+              name: {type: string}
+              state: {type: string}
+              objects: {type: integer, minimum: 0}
+              used_bytes: {type: integer, minimum: 0}
+              capacity_bytes: {type: integer, minimum: 0}
     WarmReport:
       type: object
       additionalProperties: false

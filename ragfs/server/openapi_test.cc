@@ -61,8 +61,8 @@ TEST_F(OpenApi, MarksTheScans) {
   for (size_t i = 0; i < rules.size(); ++i) {
     if (rules[i].is_scan()) scans.insert(router().routes()[i].path);
   }
-  EXPECT_THAT(scans, ElementsAreArray({"/api/v1/abstracts", "/api/v1/cache/warm", "/api/v1/digest", "/api/v1/glob",
-                                       "/api/v1/grep", "/api/v1/tree"}));
+  EXPECT_THAT(scans, ElementsAreArray({"/api/v1/abstracts", "/api/v1/cache/verify", "/api/v1/cache/warm",
+                                       "/api/v1/digest", "/api/v1/glob", "/api/v1/grep", "/api/v1/tree"}));
 }
 
 TEST_F(OpenApi, OperationsMatchTheRoutes) {

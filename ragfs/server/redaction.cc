@@ -2,8 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <map>
 #include <string>
+
+#include "ragfs/runtime/admin_reports.h"
 
 namespace ragfs::server {
 namespace {
@@ -37,11 +38,6 @@ std::string_view advice_for(ErrorCode code) {
   }
 }
 
-// The values of other labels may be host paths or server addresses.
-bool is_public_label(std::string_view name) {
-  return name == "op" || name == "kind" || name == "status" || name == "errno" || name == "reason";
-}
-
 }  // namespace
 
 Error redact(const Caller& caller, Error error, std::string_view subject, Log* log) {
@@ -57,16 +53,7 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
 }
 
 CacheReport redact(const Caller& caller, CacheReport report) {
-  if (caller.sees_host_details()) return report;
-  report.availability_reason.clear();
-  // Equal values get equal numbers, so series stay distinct.
-  std::map<std::string, size_t> numbers;
-  for (ProviderMetric& metric : report.provider_metrics) {
-    for (auto& [name, value] : metric.labels) {
-      if (!is_public_label(name)) value = std::to_string(numbers.try_emplace(value, numbers.size()).first->second);
-    }
-  }
-  return report;
+  return with_host_details(std::move(report), caller.sees_host_details() ? HostDetails::shown : HostDetails::hidden);
 }
 
 HealthReport redact(const Caller& caller, HealthReport report) {

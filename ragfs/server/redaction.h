@@ -19,9 +19,7 @@ namespace ragfs::server {
 // The full message goes to `log`, which may be null, unless the code is not_found or already_exists.
 Error redact(const Caller& caller, Error error, std::string_view subject, Log* log);
 
-// Returns `report` as `caller` may see it. `availability_reason`, the free text that says why the cache is not active,
-// is removed. In the provider's metrics, label values that may be host paths or server addresses are replaced by
-// numbers. Equal values get equal numbers.
+// Returns `report` as `caller` may see it; see with_host_details().
 CacheReport redact(const Caller& caller, CacheReport report);
 
 // Returns `report` as `caller` may see it: without the underlying errors, and with each disk named by its position.

@@ -7,6 +7,8 @@
 #include <string>
 
 #include "ragfs/base/log.h"
+#include "ragfs/runtime/admin.h"
+#include "ragfs/runtime/control_socket.h"
 #include "ragfs/runtime/instance.h"
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
@@ -51,6 +53,9 @@ struct Services {
   // Receives the original message of an error that was redacted in the reply (redaction.h).
   const std::shared_ptr<Log> error_log;
   HttpCounters counters;
+  LatencyHistogram file_latency;  // of the requests that read or write files, so that monitoring does not affect it
+  const Admin admin{instance, &file_latency};
+  std::unique_ptr<ControlSocket> control;  // set before the first request; may be null
   ConnectionTable connections{config, counters.buffered_bytes};
   HandleTable handles;
   WorkerPool pool;

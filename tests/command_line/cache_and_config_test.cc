@@ -45,7 +45,7 @@ TEST_F(CacheCommands, StatsCountMissThenHit) {
   EXPECT_EQ(stats["configured"], true);
   EXPECT_EQ(stats["on"], true);
   EXPECT_EQ(stats["provider"], "embedded");
-  EXPECT_EQ(stats["breaker"], "closed");
+  EXPECT_EQ(stats["state"], "closed");
   EXPECT_EQ(stats["misses"], 1);
   EXPECT_EQ(stats["hits"], 2);
   EXPECT_EQ(stats["counters"]["file_hit"], 2);
@@ -94,7 +94,7 @@ TEST_F(CacheCommands, NewEpochAndRejoinReportTheirEffect) {
       << "rejoin does nothing while the cache is active";
   EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "started a new epoch"));
   EXPECT_TRUE(contains(shell("cache rejoin\n").out, "the cache is in use"));
-  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "only this process, which exits now"));
+  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "no running process"));
 }
 
 TEST_F(CacheCommands, VerifyComparesCacheWithBackend) {
@@ -102,7 +102,7 @@ TEST_F(CacheCommands, VerifyComparesCacheWithBackend) {
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "1 object compared of")) << outcome.out;
   EXPECT_TRUE(contains(outcome.out, "0 mismatched, 0 unreadable")) << outcome.out;
-  EXPECT_EQ(ragfs({"cache", "verify", "/not/there"}).code, 1);
+  EXPECT_EQ(shell("cache verify /not/there\n").code, 1);
 }
 
 TEST_F(CacheCommands, PurgeErasesTheObjectsOfOneAccount) {
@@ -146,9 +146,9 @@ TEST_F(CacheCommands, PurgeRemovesTheBytesFromTheDisk) {
 
 TEST_F(CacheCommands, RejectsProcessLocalCommandOutsideShell) {
   const Outcome outcome = ragfs({"cache", "flush"});
-  EXPECT_EQ(outcome.code, 2);
-  EXPECT_TRUE(contains(outcome.err, "only this process, which exits now")) << outcome.err;
-  EXPECT_EQ(parse_json(shell("cache off --json\n").out)["done"], "cache is off");
+  EXPECT_EQ(outcome.code, 6);
+  EXPECT_TRUE(contains(outcome.err, "no running process")) << outcome.err;
+  EXPECT_EQ(parse_json(shell("cache off --json\n").out)["message"], "cache is off");
   EXPECT_EQ(ragfs({"cache", "invalidate"}).code, 2);
   EXPECT_EQ(ragfs({"cache", "invalidate", "/../x"}).code, 2);
 }

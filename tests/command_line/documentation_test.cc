@@ -103,6 +103,7 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"cp", "/d/f.md /copy.md"},
       {"import", ". /imported"},
       {"export", "/d ."},
+      {"stats", ""},
       {"cache stats", ""},
       {"cache off", ""},
       {"cache on", ""},
@@ -144,8 +145,9 @@ TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
     Words command = split(name + " " + arguments->second);
     std::ranges::replace(command, std::string("."), outside.path());
     command.emplace_back("--json");
-    const Outcome outcome = name.starts_with("cache ") ? shell(name + " " + arguments->second + " --json\n")
-                                                       : ragfs(command, {.input = name == "shell" ? "stat /d\n" : ""});
+    const bool needs_process = name == "stats" || name.starts_with("cache ");
+    const Outcome outcome = needs_process ? shell(name + " " + arguments->second + " --json\n")
+                                          : ragfs(command, {.input = name == "shell" ? "stat /d\n" : ""});
     EXPECT_EQ(outcome.code, 0) << name << ": " << outcome.err;
     EXPECT_FALSE(json::parse(outcome.out, nullptr, false).is_discarded()) << name << ": " << outcome.out;
   }

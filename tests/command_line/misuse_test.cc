@@ -33,6 +33,7 @@ const std::vector<CommandShape>& shapes() {
       {{"rm"}, {"/f.md"}, kUnlimited},
       {{"mv"}, {"/f.md", "/new"}, 2},
       {{"cp"}, {"/f.md", "/new"}, 2},
+      {{"stats"}, {}, 0},
       {{"cache", "stats"}, {}, 0},
       {{"cache", "on"}, {}, 0},
       {{"cache", "off"}, {}, 0},

@@ -133,7 +133,7 @@ def test_cache_routes(server):
     assert server.metric("ragfs_http_fast_path_total") >= 3, "hits needed no worker"
     top = server.json("GET", "/api/v1/cache/top?path=/")[1]["keys"]
     assert top and top[0]["path"] == "/local/a" and top[0]["reads"] >= 3, f"/local/a is the hottest key: {top}"
-    assert server.json("GET", "/api/v1/cache/top?path=/other")[1] == {"keys": []}
+    assert server.json("GET", "/api/v1/cache/top?path=/other")[1] == {"keys": [], "more": False}
     assert server.json("POST", "/api/v1/cache/warm", {"path": "/local"})[1]["cached"] == 1
     (server.data / "a").write_bytes(b"new")
     assert server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})[0] == 200

@@ -216,7 +216,7 @@ def test_tokens_and_tls(tmp_path):
             return ragfs("--server", server.url, "disk", "list", *arguments, SSL_CERT_FILE=trusted, **environment)
 
         listed = disk_list("--token-file", token, RAGFS_TOKEN="overridden", https_proxy="http://127.0.0.1:1")
-        assert listed.stdout == "the server's cache has no local disks\n", listed.stderr
+        assert listed.stdout == "the cache has no local disks\n", listed.stderr
         for result, code, advice in [(disk_list(), PERMISSION, "set RAGFS_TOKEN"),
                                      (disk_list(RAGFS_TOKEN="reader-token-0123456789"), PERMISSION, "admin scope"),
                                      (disk_list(RAGFS_TOKEN=f"{TOKEN}\r\nX: y"), USAGE, "one token"),
@@ -228,14 +228,15 @@ def test_tokens_and_tls(tmp_path):
 def test_server_option_is_never_ignored(tmp_path):
     nobody = "http://127.0.0.1:1"
     for result, code, message in [
-            (ragfs("disk", "list"), USAGE, "need a running server"),
-            (ragfs("--root", tmp_path, "disk", "attach", "/d"), USAGE, "need a running server"),
+            (ragfs("disk", "list"), USAGE, "no configuration found"),
+            (ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
+            (ragfs("--root", tmp_path, "disk", "list", RAGFS_SERVER=nobody), 6, "ignoring RAGFS_SERVER"),
             (ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),
             (ragfs("--server", "127.0.0.1:1", "disk", "list"), USAGE, "http://HOST:PORT"),
             (ragfs("--server", nobody, "--root", tmp_path, "disk", "list"), USAGE, "--root has no effect"),
-            (ragfs("--server", nobody, "--root", tmp_path, "cache", "stats"), USAGE, "does not support --server"),
+            (ragfs("--server", nobody, "--root", tmp_path, "ls"), USAGE, "does not support --server"),
             (ragfs("--token-file", "t", "--root", tmp_path, "ls"), USAGE, "--token-file has no effect"),
-            (ragfs("doctor", RAGFS_SERVER=nobody), USAGE, "does not support RAGFS_SERVER"),
+            (ragfs("ls", RAGFS_SERVER=nobody), USAGE, "does not support RAGFS_SERVER"),
             (ragfs("--root", tmp_path, "ls", RAGFS_SERVER=nobody), 0, "does not support RAGFS_SERVER")]:
         assert result.returncode == code and message in result.stderr, (result.args, result.stderr)
     assert ragfs("version", RAGFS_SERVER=nobody).stderr == ""

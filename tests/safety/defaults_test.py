@@ -97,7 +97,7 @@ def replies(server, headers):
     """Provokes errors of the mount at /local, and returns them together with all status pages."""
     file = "/local/acme/missing/file"
     requests = [("GET", target, None) for target in (
-        "/", "/health", "/ready", "/metrics", "/api/v1/version", "/api/v1/mounts", "/api/v1/plugins",
+        "/", "/health", "/ready", "/metrics", "/api/v1/version", "/api/v1/mounts", "/api/v1/plugins", "/api/v1/status",
         "/api/v1/cache/stats", "/api/v1/disks", f"/api/v1/files?path={file}", "/api/v1/abstracts?path=/local/acme")]
     requests += [("PUT", f"/api/v1/files?path={file}", "x"), ("POST", f"/api/v1/directories?path={file}", None),
                  ("POST", f"/api/v1/handles/open?path={file}&flags=17", None),

@@ -37,8 +37,9 @@ ROUTES = {
         | PUT ~/handles/{id}/write | POST ~/handles/{id}/truncate""",
     "admin": """GET ~/mounts | POST ~/mount | POST ~/unmount | GET ~/plugins | POST ~/plugins/load
         | POST ~/plugins/unload | GET ~/cache/top | POST ~/cache/invalidate | POST ~/cache/warm
-        | POST ~/cache/new-epoch | POST ~/cache/rejoin | GET ~/disks | POST ~/disks/drain | POST ~/disks/attach""",
-    "metrics": "GET /metrics | GET ~/metrics | GET ~/cache/stats",
+        | POST ~/cache/new-epoch | POST ~/cache/rejoin | GET ~/disks | POST ~/disks/drain | POST ~/disks/attach
+        | POST ~/cache/on | POST ~/cache/off | POST ~/cache/flush | POST ~/cache/verify | POST ~/cache/purge""",
+    "metrics": "GET /metrics | GET ~/metrics | GET ~/cache/stats | GET ~/status",
 }
 REQUIRED_SCOPE = {tuple(route.replace("~", "/api/v1").split()): scope
          for scope, routes in ROUTES.items() for route in routes.split("|")}
@@ -95,7 +96,7 @@ def request_for(route, operation, path, handle=999):
     """Returns the target and body of a well-formed request for `path`. A new required argument raises KeyError."""
     values = {"path": path, "paths": [path], "newPath": path + "2", "pattern": "class.*" if "grep" in route else "**",
               "size": 0, "mode": 0o600, "data": "changed", "content": "changed", "recursive": True, "fstype": "memfs",
-              "library_path": "x", "directory": "x"}
+              "library_path": "x", "directory": "x", "account": "x"}
     query = "&".join(f"{param['name']}={str(values[param['name']]).replace('True', 'true')}"
                      for param in operation["parameters"]
                      if param["in"] == "query" and (param.get("required") or param["name"] == "recursive"))

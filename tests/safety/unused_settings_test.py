@@ -152,25 +152,29 @@ def test_key_service_is_valid_but_never_means_plaintext(tmp_path):
 def test_ineffective_flags_and_commands_are_rejected(tmp_path):
     for line in ("ls --human", "ls -l --human --json", "ls -l --agent", "grep x --flat -L 2", "grep x -C 2 -A 1",
                  "serve --address 127.0.0.1:0 --timeout 1", "serve --address 127.0.0.1:0 --bypass-cache",
-                 "tour --bypass-cache", "config check other.yaml", "cache off", "cache on", "cache flush",
-                 "cache invalidate /", "cache new-epoch", "cache rejoin", "cache warm", "cache purge --account a"):
+                 "tour --bypass-cache", "config check other.yaml", "stats --interval 2",
+                 "cache stats --durability none"):
         assert ragfs("--root", tmp_path, *line.split()).returncode == USAGE, line
+    for line in ("off", "on", "flush", "invalidate /", "new-epoch", "rejoin", "verify", "warm", "purge --account a"):
+        result = ragfs("--root", tmp_path, "cache", *line.split())
+        assert result.returncode != 0 and "no running process" in result.stderr, line
     for arguments in (["write", "/f", "--from", ""], ["serve", "--tokens-file", ""], ["ls", "--root", ""]):
         assert "must not be empty" in ragfs("-c", config(tmp_path), *arguments).stderr
 
 
-def test_cache_commands_fail_while_another_process_holds_the_cache(tmp_path, redis):
+def test_cache_commands_fail_while_an_unreachable_process_holds_the_cache(tmp_path, redis):
     (tmp_path / "data").mkdir()
     file = config(tmp_path, f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",
                   "type: localfs, local_dir: data")
     commands = (["flush"], ["invalidate", "/"], ["warm"], ["verify"], ["purge", "--account", "a"])
     with subprocess.Popen([BUILD / "ragfs", "-c", file, "--json", "shell"], stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, text=True, bufsize=1) as holder:
+                          env={**os.environ, "XDG_RUNTIME_DIR": str(tmp_path)}, stdout=subprocess.PIPE, text=True,
+                          bufsize=1) as holder:
         holder.stdin.write("stat /\n")
         assert holder.stdout.readline()
         for command in commands:
             result = ragfs("-c", file, "cache", *command)
-            assert result.returncode != 0 and "HTTP API" in result.stderr, command
+            assert result.returncode != 0 and "if another process owns it" in result.stderr, command
     for command in commands:
         assert ragfs("-c", file, "cache", *command).returncode == 0, command
 

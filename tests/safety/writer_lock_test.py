@@ -149,7 +149,7 @@ def test_warm_restart_notices_a_writer_with_another_state_directory(tmp_path, da
     os.utime(data / "sub" / "f", (0, 0))
     file = config(tmp_path / "server.yaml", local(data), "{embedded: {disk: {directories: [disk]}}}")
     assert ragfs("-c", file, "cat", "/sub/f").stdout == "old"
-    assert json.loads(ragfs("-c", file, "--json", "cache", "stats").stdout)["warm"]
+    assert json.loads(ragfs("-c", file, "--json", "shell", input="cache stats").stdout)["warm"]
     assert ragfs("--root", data, "write", "/sub/f", "new", env=NO_HOME).returncode == 0
     assert ragfs("-c", file, "cat", "/sub/f").stdout == "new"
 

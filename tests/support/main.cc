@@ -19,6 +19,7 @@ int main(int argc, char** argv) {
   }
   ::setenv("AWS_EC2_METADATA_DISABLED", "true", 1);
   ::setenv("TMPDIR", scratch.c_str(), 1);
+  ::setenv("XDG_RUNTIME_DIR", scratch.c_str(), 1);
   ::setenv("XDG_STATE_HOME", (scratch + "/state").c_str(), 1);
 
   // Static, so that it is destroyed after the servers that tests keep in static variables.
