@@ -48,7 +48,7 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
-// Sets the two fields of `use` that the writer lock needs (identity_lock.h). `enclosing` receives the identities of the
+// Sets the fields of `use` that the writer lock needs (identity_lock.h). `enclosing` receives the identities of the
 // parent directories or shorter S3 prefixes. Another process may mount one of those and reach the same files, so its
 // lock must conflict with this mount's. `directories` receives the local directories on which the lock is set.
 void add_location(const OpenedMount& mount, BackendUse& use) {
@@ -76,7 +76,10 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
   }
   if constexpr (feature::kS3.built) {
     if (config.type != "s3fs") return;
-    for (const std::string& outer : s3::enclosing_identities(use.identity)) use.enclosing.push_back(hash64(outer));
+    const std::vector<std::string> prefixes = s3::storage_prefixes(use.identity);
+    for (const std::string& prefix : prefixes) use.enclosing.push_back(hash64(prefix));
+    use.storage_hash = use.enclosing.back();
+    use.enclosing.pop_back();
   }
 }
 
@@ -170,7 +173,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
                 .shared = access->shared,
                 .process_local = use.process_local,
                 .enclosing = use.enclosing,
-                .directories = use.directories};
+                .directories = use.directories,
+                .storage_hash = use.storage_hash};
   config.revalidate_ms = mount.config->revalidate_ms;
   config.cached_walks = mount.config->cached_walks;
   config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().recursive_listing);
@@ -201,8 +205,9 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   // The constructor has registered the identity. If it contains another mounted identity, or lies inside one, a file
   // has two keys and a write would invalidate only one of them. Both are then bypassed (overlapping_roots.h).
   if (cached && !wrapped->enabled()) {
-    warnings.push_back(fmt::format(
-        "{}: overlaps a mount of another client in this process; the overlapping mounts are not cached", path.text()));
+    warnings.push_back(
+        fmt::format("{}: overlaps a mount of another client in this process{}; the overlapping mounts are not cached",
+                    path.text(), use.storage_hash ? ", or one that maps names to other S3 keys" : ""));
     cached = false;
   }
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/base/features.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/config/unused_keys.h"
@@ -17,6 +19,18 @@ namespace {
 
 std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "no cache is configured"); }
 
+// Whether every path of `inner` names the same file as that path below `directory` of `outer`. An S3 prefix is not
+// escaped, but the same text in a path may be.
+bool has_same_names(const MountConfig& outer, const MountConfig& inner, const std::string& directory) {
+  if constexpr (feature::kS3.built) {
+    if (inner.type != "s3fs") return true;
+    const std::string& encoded = inner.s3.normalize_encoding_chars;
+    const Result<std::string> key = s3::KeyCodec("", encoded).file_key(PathView::from_normal(directory));
+    return encoded == outer.s3.normalize_encoding_chars && key && "/" + *key == directory;
+  }
+  return true;
+}
+
 // A mount inside the storage of another mount shares files with it, so both use the cache keys of the outermost one.
 // Returns the default value, which selects the backend's own identity, if no configured mount encloses `mount`.
 // Errors: those of opening the outermost backend.
@@ -28,7 +42,8 @@ Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Co
   std::string top = location;
   for (const MountConfig& other : config.mounts) {
     if (other.type != mount.type) continue;
-    if (std::string candidate = storage_location(other); location_contains(candidate, top)) {
+    std::string candidate = storage_location(other);
+    if (location_contains(candidate, top) && has_same_names(other, mount, location.substr(candidate.size()))) {
       outermost = &other;
       top = std::move(candidate);
     }

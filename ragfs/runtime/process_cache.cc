@@ -314,8 +314,9 @@ Result<ProcessCache::BackendAccess> ProcessCache::acquire(const BackendUse& back
   // a shared lock, which conflicts only with an exclusive one. lock_backend() also returns a shared lock if
   // `cache.shared` is set, if other processes write the backend, or if they might not see the lock.
   const LockKind preferred = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
-  const Result<LockKind> kind = recovery_->lock_backend(
-      {hash64(backend.identity), backend.enclosing, backend.directories}, preferred, &access.lock_problem);
+  const LockedTree tree{backend.storage_hash.value_or(hash64(backend.identity)), backend.enclosing,
+                        backend.directories};
+  const Result<LockKind> kind = recovery_->lock_backend(tree, preferred, &access.lock_problem);
   // read_only means that another process holds a conflicting lock. The mount still opens, read-only and uncached.
   if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
   access.enabled = kind.has_value();

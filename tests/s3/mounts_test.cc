@@ -16,13 +16,13 @@ namespace {
 class S3Mounts : public S3Test {
  protected:
   // Returns the YAML entry that mounts `prefix` at `path`.
-  std::string mount(const std::string& path, const std::string& prefix) {
+  std::string mount(const std::string& path, const std::string& prefix, const std::string& encoded = "?#%+@") {
     std::filesystem::create_directories(dir_.path());
     std::ofstream(dir_ / "secret") << S3Server::kSecretKey;
     return fmt::format(
         "      - {{path: {}, type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
-        "secret_access_key_file: {}}}}}\n",
-        path, config.bucket, config.endpoint, prefix, config.access_key_id, dir_ / "secret");
+        "secret_access_key_file: {}, normalize_encoding_chars: '{}'}}}}\n",
+        path, config.bucket, config.endpoint, prefix, config.access_key_id, dir_ / "secret", encoded);
   }
   void start(const std::string& mounts, const std::string& cache) {
     instance_.reset();
@@ -178,6 +178,48 @@ TEST_F(S3Mounts, NestedPrefixesShareTheirFilesAndTheirCache) {
   EXPECT_EQ(read("/outer/team/one/f.md"), "second") << "both paths share one cache key";
   EXPECT_EQ(kind(instance_->fs().remove_all(ctx, P("/outer/team"))), "ok");
   EXPECT_EQ(read("/inner/f.md"), "<not_found>");
+}
+
+// Regression test: these mounts shared cache keys, although a name with '+' has another object in each of them.
+TEST_F(S3Mounts, MountsWithDifferentKeyEncodingsDoNotShareEntries) {
+  struct Second {
+    std::string directory;  // of the first mount; also the rest of the second mount's prefix
+    std::string encoded;
+  };
+  for (const auto& [directory, encoded] : {Second{"", ""}, Second{"/in", "#"}, Second{"/c++", "+"}}) {
+    SCOPED_TRACE(directory);
+    start(mount("/one", config.prefix, "+") + mount("/two", config.prefix + directory, encoded),
+          "      provider: embedded\n");
+    write("/one" + directory + "/a+b", "first mount");
+    EXPECT_EQ(read("/two/a+b"), "<not_found>");
+    write("/two/a+b", "second mount");
+    EXPECT_EQ(read("/one" + directory + "/a+b"), "first mount");
+    if (encoded == "+") continue;
+    for (const std::string data : {"old", "new"}) {
+      write("/one" + directory + "/plain", data);
+      EXPECT_EQ(read("/two/plain"), data) << "both mounts have this object";
+    }
+  }
+}
+
+TEST_F(S3Mounts, ChangedKeyEncodingKeepsTheWriterLockAndDropsTheEntries) {
+  const redis_test::RedisServer redis;
+  const std::string cache = "      provider: redis\n      operation_timeout_ms: 10000\n      redis: {endpoints: ['" +
+                            redis.endpoint() + "']}\n";
+  const auto trusting = [&](const std::string& encoded) {
+    std::string entry = mount("/s3", config.prefix, encoded);
+    return entry.insert(entry.find("type:"), "warm: trust, ");
+  };
+  start(trusting("+"), cache);
+  write("/s3/a+b", "escaped");
+  EXPECT_EQ(read("/s3/a+b"), "escaped");
+  ASSERT_TRUE(instance_->close(Deadline::in_ms(30'000)));
+  start(trusting("#"), cache);
+  EXPECT_EQ(read("/s3/a+b"), "<not_found>");
+
+  const std::unique_ptr<Instance> holder = std::move(instance_);
+  start(trusting("+"), "      provider: embedded\n      namespace: other\n");
+  EXPECT_EQ(kind(instance_->fs().write(ctx, P("/s3/f"), "x", 0, WriteFlag::create)), "read_only");
 }
 
 // Two independent instances: neither may serve cached data for a file that the other can write.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 
 namespace ragfs::s3 {
 namespace {
@@ -61,18 +62,18 @@ std::string identity_of(const S3Config& config, std::string_view base) {
   std::string_view endpoint = config.endpoint;
   if (const size_t at = endpoint.find("://"); at != std::string_view::npos) endpoint.remove_prefix(at + 3);
   while (endpoint.ends_with('/')) endpoint.remove_suffix(1);
-  return fmt::format("s3:{}|{}/{}", endpoint, config.bucket, base);
+  const std::set<char> encoded(config.encoded_chars.begin(), config.encoded_chars.end());  // never contains '/'
+  return fmt::format("s3:{}|{}/{}{}", endpoint, config.bucket, base, std::string(encoded.begin(), encoded.end()));
 }
 
-std::vector<std::string> enclosing_identities(std::string_view identity) {
-  std::vector<std::string> enclosing;
-  // Start at the slash after the bucket name. The final slash ends `identity` itself, which is not returned.
-  size_t end = identity.find('/', identity.find('|'));
-  while (end != std::string_view::npos && end + 1 < identity.size()) {
-    enclosing.emplace_back(identity.substr(0, end + 1));
-    end = identity.find('/', end + 1);
+std::vector<std::string> storage_prefixes(std::string_view identity) {
+  std::vector<std::string> prefixes;
+  // Start at the slash after the bucket name.
+  for (size_t end = identity.find('/', identity.find('|')); end != std::string_view::npos;
+       end = identity.find('/', end + 1)) {
+    prefixes.emplace_back(identity.substr(0, end + 1));
   }
-  return enclosing;
+  return prefixes;
 }
 
 }  // namespace ragfs::s3

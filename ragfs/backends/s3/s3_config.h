@@ -62,10 +62,11 @@ struct S3Config {
 // Errors: config `invalid directory_marker_mode: X (valid: none, empty, nonempty)`.
 Result<MarkerMode> parse_marker_mode(std::string_view text);
 
-// Returns the backend identity of a mount, "s3:ENDPOINT|BUCKET/PREFIX/". `base` is KeyCodec::base().
+// Returns the backend identity of a mount, "s3:ENDPOINT|BUCKET/PREFIX/ENCODED_CHARS". `base` is KeyCodec::base(). The
+// characters are included because they decide which object a path names.
 std::string identity_of(const S3Config& config, std::string_view base);
-// Returns the identities of all enclosing prefixes, starting with the whole bucket. Mounts of those see the same
-// objects. "s3:host|bucket/a/b/" gives "s3:host|bucket/" and "s3:host|bucket/a/".
-std::vector<std::string> enclosing_identities(std::string_view identity);
+// Returns the stored locations that contain the objects of `identity`, from the whole bucket to its own prefix.
+// "s3:host|bucket/a/#?" gives "s3:host|bucket/" and "s3:host|bucket/a/".
+std::vector<std::string> storage_prefixes(std::string_view identity);
 
 }  // namespace ragfs::s3

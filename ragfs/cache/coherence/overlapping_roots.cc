@@ -10,11 +10,12 @@ namespace {
 
 // `enclosing` holds the identity hashes of all parent directories (or shorter S3 prefixes) of the identity's root.
 bool is_inside(const BackendDomain& inner, const BackendDomain& outer) {
-  return std::ranges::find(inner.use.enclosing, outer.identity_hash) != inner.use.enclosing.end();
+  return std::ranges::find(inner.use.enclosing, outer.storage_hash()) != inner.use.enclosing.end();
 }
 
 bool overlap(const BackendDomain& a, const BackendDomain& b) {
-  return (is_inside(a, b) || is_inside(b, a)) && rule_enabled(Rule::kOverlappingRoots);
+  const bool same_storage = a.identity_hash != b.identity_hash && a.storage_hash() == b.storage_hash();
+  return (same_storage || is_inside(a, b) || is_inside(b, a)) && rule_enabled(Rule::kOverlappingRoots);
 }
 
 }  // namespace

@@ -17,7 +17,7 @@ constexpr uint64_t kBypassEpoch = 2;  // an even epoch means that the cache is b
 
 // Returns the backend's identity and the identities that contain it, in the form that WriterLocks needs.
 LockedTree tree_of(const BackendDomain& backend) {
-  return {backend.identity_hash, backend.use.enclosing, backend.use.directories};
+  return {backend.storage_hash(), backend.use.enclosing, backend.use.directories};
 }
 
 // Returns whether a last-writer record exists. A run that stores no persistent entries rewrites the record only to
