@@ -128,6 +128,29 @@ TEST_P(SqlServers, ExternalWritesGetNewVersions) {
   EXPECT_EQ(versions.size(), 3U);
 }
 
+// Regression test: the file was still read from its old parts.
+TEST_P(SqlServers, ExternalWritesReplaceFilesThatAreStoredInParts) {
+  config_.max_file_bytes = 2 * kInlineBytes;
+  fs_ = open();
+  const std::string large(kInlineBytes + 1, 'x');
+  const std::pair<std::string, std::string> updates[] = {
+      {"data = 'new', size = 3", "new"}, {"data = 'new'", "new"}, {"data = '', size = 0", ""}};
+  for (const auto& [assignments, expected] : updates) {
+    SCOPED_TRACE(assignments);
+    put("/f", large);
+    SqlServer::run(config_, "UPDATE files SET mod_time = 5, data = data WHERE path = '/f'");
+    EXPECT_TRUE(get("/f") == large) << "an update that keeps the content";
+    SqlServer::run(config_, "UPDATE files SET " + assignments + " WHERE path = '/f'");
+    ASSERT_EQ(get("/f").substr(0, 10), expected);
+    EXPECT_EQ(fs_->read(ctx_, P("/f"), 100, 10)->view(), "");
+    const PathView path = P("/f");
+    EXPECT_EQ(fs_->read_many(ctx_, {&path, 1}).front()->view(), expected);
+    ASSERT_EQ(kind(fs_->write(ctx_, path, "+", 0, WriteFlag::append)), "ok");
+    EXPECT_EQ(get("/f").substr(0, 10), expected + "+");
+    EXPECT_TRUE(SqlServer::run(config_, "SELECT owner FROM file_parts").rows.empty());
+  }
+}
+
 // Directories are renamed and removed while another client creates files in them. Every row must keep its parent.
 TEST_P(SqlServers, ConcurrentClientsLeaveNoOrphans) {
   const auto other = open();

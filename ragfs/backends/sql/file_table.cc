@@ -135,8 +135,8 @@ Result<bool> FileTable::has_children(PathView dir) {
 Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
   if (!is_valid_utf8(path.text())) return fail_at(ErrorCode::not_found, path);
   const bool whole = offset == 0 && size == 0;
-  const std::string statement =
-      fmt::format("SELECT {}, {} FROM files WHERE path = ?", kEntryColumns, whole ? "data" : "substr(data, ?, ?)");
+  const std::string statement = fmt::format("SELECT length(data), {}, {} FROM files WHERE path = ?", kEntryColumns,
+                                            whole ? "data" : "substr(data, ?, ?)");
   // substr() takes 1-based 32-bit positions. No inline content is longer than that.
   constexpr uint64_t kMaxPosition = INT32_MAX - 1;
   const auto from = static_cast<int64_t>(std::min(offset, kMaxPosition) + 1);
@@ -146,9 +146,11 @@ Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
     if (!result) return std::unexpected(std::move(result.error()));
     if (result->rows.empty()) return fail_at(ErrorCode::not_found, path);
     Row& row = result->rows.front();
-    SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 0), .data = std::move(row.back().text)};
+    SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 1), .data = std::move(row.back().text)};
     if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
-    if (file.entry.parts == 0) return file;
+    // Another program that replaces a large file sets `data` and `size`, and may leave `parts` unchanged. The old parts
+    // are then deleted with the next write or removal.
+    if (file.entry.parts == 0 || row.front().number > 0 || file.entry.size <= kInlineBytes) return file;
     auto data = read_parts(path, file.entry, offset, size);
     if (!data) return std::unexpected(std::move(data.error()));
     if (!*data) continue;  // replaced during the read

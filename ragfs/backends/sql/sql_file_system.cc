@@ -119,7 +119,7 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
   } else if ((*found)->is_dir) {
     return fail_at(ErrorCode::is_a_directory, path);
   } else if (flag == WriteFlag::append || flag == WriteFlag::none) {
-    const uint64_t start = flag == WriteFlag::append ? (*found)->size : offset;
+    uint64_t start = flag == WriteFlag::append ? (*found)->size : offset;
     if (start > UINT64_MAX - data.size()) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
     }
@@ -129,6 +129,7 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
     auto file = table.read(path);
     if (!file) return std::unexpected(std::move(file.error()));
     std::string& content = file->data;
+    if (flag == WriteFlag::append) start = content.size();  // another program may have set `data` without `size`
     if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
     content.replace(std::min<size_t>(start, content.size()), data.size(), data);
     entry = table.set_content(path, **found, content, now_ns);
