@@ -121,6 +121,20 @@ TEST_F(SafetyLocalRewrites, ReadersWaitForRewrite) {
   EXPECT_EQ(get("/link"), "new");
 }
 
+// The reader's clock is an hour ahead, as if the writer had been stopped for that long.
+TEST_F(SafetyLocalRewrites, ReadersWaitForStalledRewrite) {
+  const ManualClock later(Clock::system().wall_ns() + 3'600'000'000'000);
+  const auto reader = LocalFileSystem::open({.root_dir = root.string()}, PosixFiles::system(), later).value();
+  files.add(Fault("ftruncate").run([&] {
+    Context impatient;
+    impatient.deadline = Deadline::in_ms(20);
+    EXPECT_EQ(kind(reader->read_file(impatient, P("/f"))), "would_block");
+  }));
+  ASSERT_EQ(put("/f", "new"), "ok");
+  EXPECT_EQ(files.calls("ftruncate"), 1);
+  EXPECT_EQ(reader->read_file(ctx, P("/f"))->data.view(), "new");
+}
+
 TEST_F(SafetyLocalRewrites, RetriesReadInterruptedByRewrite) {
   files.add(Fault("pread").at_most(4));
   files.add(Fault("pread").run([&] { EXPECT_EQ(put("/f", "NEW CONTENT"), "ok"); }));

@@ -152,19 +152,22 @@ Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t 
 std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path, OpenFile& file) const {
   std::array<char, kSmallFileBytes> buffer;
   ssize_t bytes_read = 0;
+  bool is_being_rewritten = false;
   const StableRead read(clock_);
   // StableRead needs file times from the local clock. Without them, only refresh the status for the caller's slow path.
   if (local_clock_device_ != 0) {
     bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
+    // A stalled rewrite has an old ctime, so only its lock reveals it. As in has_changed(), this precedes the fstat.
+    is_being_rewritten = RewriteLock::is_held(files_, file.fd.get());
   }
   // Check the status before the read error, so that a directory is reported as is_a_directory.
   if (auto checked = stat_open_file(path, file); !checked)
     return Result<FileContent>(std::unexpect, std::move(checked.error()));
   if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
-  // The RewriteLock is not tested. A rewrite in progress has a recent ctime, which unchanged() rejects. This assumes
-  // that the writer does not stall for longer than StableRead's margin of two seconds.
-  if (!whole || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) return std::nullopt;
+  if (!whole || is_being_rewritten || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) {
+    return std::nullopt;
+  }
   return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
                              meta_of(file.status, file.via_symlink));
 }

@@ -338,7 +338,7 @@ TEST_F(LocalCosts, BasicOperationsMakeExpectedSystemCalls) {
   EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
   files.reset_calls();
   ASSERT_EQ(kind(fs->read_file(ctx, P("/a/b/f"))), "ok");
-  EXPECT_EQ(files.all_calls(), 7) << "a recently written file is read again on the slow path";
+  EXPECT_EQ(files.all_calls(), 8) << "a recently written file is read again on the slow path";
   files.reset_calls();
   ASSERT_EQ(kind(fs->stat(ctx, P("/a/b/f"))), "ok");
   EXPECT_EQ(files.all_calls(), 3);
@@ -385,7 +385,7 @@ TEST_F(LocalCosts, OldSmallFileNeedsOneStat) {
     files.reset_calls();
     const auto content = fs->read_file(ctx, P("/f"));
     ASSERT_EQ(kind(content), "ok");
-    EXPECT_EQ(files.all_calls(), 4) << "open, read, fstat, close";
+    EXPECT_EQ(files.all_calls(), 5) << "open, read, test the rewrite lock, fstat, close";
     EXPECT_EQ(content->data.view(), std::string(size, 'x'));
     EXPECT_EQ(content->meta.size, size);
     EXPECT_EQ(content->meta.version, fs->version(ctx, P("/f")).value());
