@@ -17,6 +17,7 @@
 #include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"
 #include "ragfs/base/features.h"
+#include "ragfs/config/limits.h"
 #include "ragfs/config/ov_conf.h"
 #include "ragfs/config/overlay.h"
 #include "ragfs/config/section_parser.h"
@@ -110,10 +111,10 @@ ClientResult<void> parse_redis(const Json& redis, Options& options) {
                      read_field(redis, "default_ttl_seconds", cache.default_ttl_seconds) &&
                      read_field(redis, "tls_insecure_skip_verify", out.tls_insecure_skip_verify);
   if (!valid) return bad_cache("a field of cache.redis has the wrong type");
-  limit_value("cache.redis.pool_size", out.pool_size, 1024, options);
-  limit_value("cache.redis.connect_timeout_ms", out.connect_timeout_ms, 60'000, options);
-  limit_value("cache.redis.command_timeout_ms", command_timeout_ms, 60'000, options);
-  limit_value("cache.redis.default_ttl_seconds", cache.default_ttl_seconds, 315'360'000, options);
+  limit_value("cache.redis.pool_size", out.pool_size, kMaxRedisPoolSize, options);
+  limit_value("cache.redis.connect_timeout_ms", out.connect_timeout_ms, kMaxProviderTimeoutMs, options);
+  limit_value("cache.redis.command_timeout_ms", command_timeout_ms, kMaxProviderTimeoutMs, options);
+  limit_value("cache.redis.default_ttl_seconds", cache.default_ttl_seconds, kMaxCacheTtlSeconds, options);
   cache.operation_timeout_ms = command_timeout_ms;
   return {};
 }
@@ -154,7 +155,7 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
     return bad_cache("max_file_size_bytes must be a positive integer");
   }
-  limit_value("cache.max_file_size_bytes", max_file_size, int64_t{1} << 30, options);
+  limit_value("cache.max_file_size_bytes", max_file_size, kMaxCachedFileBytes, options);
   options.config.cache.max_file_size_bytes = static_cast<uint64_t>(max_file_size);
   std::string traversal = "backend";
   if (!read_field(section, "traversal_mode", traversal)) return bad_cache("traversal_mode must be a string");

@@ -4,6 +4,7 @@
 #include "ragfs/config/fields.h"
 
 #include "ragfs/config.h"
+#include "ragfs/config/limits.h"
 
 namespace ragfs {
 namespace {
@@ -221,17 +222,17 @@ std::vector<Field> redis_main_fields() {
                 "over all slots."),
       field("pool_size", &RedisSection::pool_size)
           .help("Maximum number of connections per server. Connections are opened on demand and shared.")
-          .range(1, 1024),
+          .range(1, kMaxRedisPoolSize),
       field("connect_timeout_ms", &RedisSection::connect_timeout_ms)
           .help("Time limit for opening a connection, including name resolution, TLS and authentication. A call "
                 "never waits beyond its own deadline.")
-          .range(1, 60'000, "ms"),
+          .range(1, kMaxProviderTimeoutMs, "ms"),
       field("command_timeout_ms", &RedisSection::command_timeout_ms)
           .help("Overrides the cache's `operation_timeout_ms`.")
-          .range(1, 60'000, "ms"),
+          .range(1, kMaxProviderTimeoutMs, "ms"),
       field("default_ttl_seconds", &RedisSection::default_ttl_seconds)
           .help("Overrides the cache's `default_ttl_seconds`.")
-          .range(0, 315'360'000, "s"),
+          .range(0, kMaxCacheTtlSeconds, "s"),
       field("max_batch_keys", &RedisSection::max_batch_keys)
           .help("Maximum number of keys per MGET or pipeline.")
           .range(1, 100'000),
@@ -249,7 +250,7 @@ std::vector<Field> redis_main_fields() {
                 "(WAITAOF; requires Valkey or Redis 7.2)."),
       field("wait_timeout_ms", &RedisSection::wait_timeout_ms)
           .help("Time limit for WAIT and WAITAOF.")
-          .range(1, 60'000, "ms"),
+          .range(1, kMaxProviderTimeoutMs, "ms"),
   };
 }
 
@@ -267,7 +268,7 @@ std::vector<Field> cache_limit_fields() {
   return {
       field("max_file_size_bytes", &CacheConfig::max_file_size_bytes)
           .help("Larger files are not cached.")
-          .range(1, 1ULL << 30),
+          .range(1, kMaxCachedFileBytes),
       field("max_listing_bytes", &CacheConfig::max_listing_bytes)
           .help("Larger directory listings are not cached. An encoded entry takes about 64 bytes.")
           .range(1, 1ULL << 30),
@@ -277,7 +278,7 @@ std::vector<Field> cache_limit_fields() {
           .range(0, kTiB / 2),
       field("default_ttl_seconds", &CacheConfig::default_ttl_seconds)
           .help("Time to live of cached objects; 0: no expiry.")
-          .range(0, 315'360'000, "s"),
+          .range(0, kMaxCacheTtlSeconds, "s"),
       field("verify_dram", &CacheConfig::verify_dram)
           .help("Verify the checksum of memory hits: never, for 1 in 1024, or always. Data from a disk or the network "
                 "is always verified.")
@@ -339,7 +340,7 @@ const Section& cache_fields() {
             .one_of({"bypass", "strict"}),
         field("operation_timeout_ms", &CacheConfig::operation_timeout_ms)
             .help("Time limit for one provider call. Default: 50, or 20 for redis.")
-            .range(1, 60'000, "ms"),
+            .range(1, kMaxProviderTimeoutMs, "ms"),
         field("sdk_concurrency", &CacheConfig::sdk_concurrency)
             .help("Maximum number of concurrent calls into a provider's SDK.")
             .range(1, 1024),

@@ -10,6 +10,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "ragfs/config/limits.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
@@ -263,7 +264,7 @@ class Translator {
       if (entry.key == "max_file_size_bytes" || entry.key == "bypass_prefixes") {
         Node value = entry.value;
         value.origin = origin;
-        if (entry.key == "max_file_size_bytes") reduce_to_limit(value, int64_t{1} << 30);
+        if (entry.key == "max_file_size_bytes") reduce_to_limit(value, kMaxCachedFileBytes);
         if (entry.key == "bypass_prefixes" && std::ranges::all_of(value.items, is_string)) add_mount_point(value);
         put(out, entry.key, std::move(value));
       } else if (entry.key == "traversal_mode") {
@@ -305,9 +306,11 @@ class Translator {
       value.origin = "cache.params." + entry.key;
       if (provider == "dynamic" && !value.text.starts_with('/')) error(value, value.origin, "must be an absolute path");
       if (provider == "redis") {
-        if (entry.key == "pool_size") reduce_to_limit(value, 1024);
-        if (entry.key == "connect_timeout_ms" || entry.key == "command_timeout_ms") reduce_to_limit(value, 60'000);
-        if (entry.key == "default_ttl_seconds") reduce_to_limit(value, 315'360'000);
+        if (entry.key == "pool_size") reduce_to_limit(value, kMaxRedisPoolSize);
+        if (entry.key == "connect_timeout_ms" || entry.key == "command_timeout_ms") {
+          reduce_to_limit(value, kMaxProviderTimeoutMs);
+        }
+        if (entry.key == "default_ttl_seconds") reduce_to_limit(value, kMaxCacheTtlSeconds);
       }
       ttl_given = ttl_given || entry.key == "default_ttl_seconds";
       // In RAGFS, the TTL, the concurrency and the timeout belong to the `cache` section, not to the provider's.
