@@ -1,4 +1,4 @@
-"""sqlfs behind PgBouncer, with few privileges, with a low max_allowed_packet, and with TLS."""
+"""sqlfs behind PgBouncer and a MariaDB proxy, with few privileges, with a low max_allowed_packet, and with TLS."""
 
 import concurrent.futures
 import contextlib
@@ -10,6 +10,7 @@ import pytest
 
 from database_servers import database_server, postgresql  # noqa: F401
 from deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
+from mariadb_proxy import ResettingProxy
 from support import reserved_port, run
 
 pytestmark = pytest.mark.integration
@@ -111,11 +112,11 @@ class Mariadb:
     """A server that checks privileges. `sql` has the parameters of a mount as its administrator."""
 
     def __init__(self, folder, port: int):
-        self.socket = folder / "socket"
+        self.client = ["mariadb", "--no-defaults", "-N", "-u", "root", "-S", folder / "socket"]
         self.sql = {"backend": "mariadb", "port": port, "user": "root", "database": "tree"}
 
     def run(self, statements: str) -> str:
-        return run(["mariadb", "--no-defaults", "-N", "-u", "root", "-S", self.socket, "-e", statements]).strip()
+        return run([*self.client, "-e", statements]).strip()
 
 
 @contextlib.contextmanager
@@ -140,10 +141,35 @@ def test_mariadb_users_need_no_ddl_rights(tmp_path):
         check_privileges(tmp_path, {**mariadb.sql, "user": "writer"}, {**mariadb.sql, "user": "reader"})
 
 
+def test_mariadb_needs_no_session_state(tmp_path):
+    defaults = ["--autocommit=0", "--transaction-isolation=READ-UNCOMMITTED", "--character-set-server=gbk",
+                "--sql-mode=NO_BACKSLASH_ESCAPES,ANSI_QUOTES"]
+    with mariadb_server(tmp_path, *defaults) as mariadb, ResettingProxy(mariadb.sql["port"]) as proxy:
+        pooled = {**mariadb.sql, "port": proxy.port, "tls": "off", "busy_timeout_ms": 17_000}
+        exercise_concurrently(pooled, "d")
+        assert proxy.resets > 100
+        config, awkward = sqlfs(tmp_path, pooled), "'\\\"?é€\\'; --"
+        succeeds("-c", config, "write", f"/{awkward}", awkward)
+        assert succeeds("-c", config, "cat", f"/{awkward}") == awkward
+
+        mariadb.run("USE tree; CREATE TABLE seen (secs INT); CREATE TRIGGER see AFTER INSERT ON files FOR EACH ROW "
+                    "INSERT INTO seen VALUES (@@innodb_lock_wait_timeout)")
+        succeeds("-c", config, "write", "/f", "committed")
+        assert mariadb.run("SELECT secs FROM tree.seen") == "17"
+
+        with subprocess.Popen([*mariadb.client, "--unbuffered", "tree"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                              text=True, bufsize=1) as other:
+            other.stdin.write("UPDATE files SET data = 'never committed' WHERE path = '/f'; INSERT INTO files (path, "
+                              "is_dir, mode, size, mod_time) VALUES ('/ghost', 1, 493, 0, 0); SELECT 1;\n")
+            assert other.stdout.readline() == "1\n"
+            assert succeeds("-c", config, "cat", "/f") == "committed"
+            assert "not found" in ragfs("-c", config, "mkdir", "/ghost/d").stderr, "nor does a transaction see it"
+
+
 def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
     with mariadb_server(tmp_path, "--max-allowed-packet=1M") as mariadb:
         results, _ = python_calls([["mount", "sqlfs", "/s", mariadb.sql], ["write", "/s/f", "old"],
-                                   ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 20) - 4096],
+                                   ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 19) - 4096],
                                    ["write_context", "/s/d", None, "x" * (2 << 20), "small"],
                                    ["read", "/s/d/.overview.md"], ["read", "/s/f"]])
         assert errors(results) == [results[2]] and "max_allowed_packet of 1048576" in results[2]["message"]

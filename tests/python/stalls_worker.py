@@ -118,7 +118,8 @@ def abandon_mutations(server: dict) -> None:
     mount = Proxied(server)
     client, proxy = mount.client, mount.proxy
     assert client.read("/m/f") == b"old"
-    proxy.stall_at(b"new content", *([b"COMMIT"] if mount.type == "sqlfs" else []))
+    on_wire = (lambda data: data.hex().encode()) if server.get("backend") == "mariadb" else bytes
+    proxy.stall_at(on_wire(b"new content"), *([b"COMMIT"] if mount.type == "sqlfs" else []))
     expect_interrupt(client.write, "/m/f", b"new content", stalled=proxy.stalled)
     proxy.resume()
     assert client.read("/m/f") == b"old"
@@ -126,7 +127,7 @@ def abandon_mutations(server: dict) -> None:
     assert client.read("/m/f") == b"new content"
     client.write("/m/f", b"old")  # the lock file of the interrupted write is no obstacle
 
-    proxy.stall_at(b"large")
+    proxy.stall_at(on_wire(b"large"))
     expect_interrupt(client.write, "/m/large", b"large" * 1_000_000, stalled=proxy.stalled)
 
 

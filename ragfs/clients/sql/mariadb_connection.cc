@@ -7,15 +7,20 @@
 #include <poll.h>
 
 #include <algorithm>
+#include <charconv>
 #include <optional>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/interrupt.h"
 
 namespace ragfs::sql {
 namespace {
 
 constexpr int64_t kMsPerSec = 1'000;
+// Applies to the next transaction only.
+constexpr std::string_view kReadCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
 ErrorCode mariadb_error_code(unsigned int code) {
   constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT; MariaDB only
@@ -30,7 +35,6 @@ ErrorCode mariadb_error_code(unsigned int code) {
     case ER_COLUMNACCESS_DENIED_ERROR:
     case ER_DBACCESS_DENIED_ERROR:
     case ER_TABLEACCESS_DENIED_ERROR: return ErrorCode::permission_denied;
-    case ER_UNKNOWN_STMT_HANDLER: return ErrorCode::network;  // a proxy has replaced the session; reconnect
     case ER_NET_PACKET_TOO_LARGE: return ErrorCode::too_large;
     case ER_BAD_DB_ERROR: return ErrorCode::config;
     case ER_DATA_TOO_LONG: return ErrorCode::invalid_argument;
@@ -44,22 +48,43 @@ bool is_number(enum_field_types type) {
          type == MYSQL_TYPE_LONGLONG;
 }
 
-std::vector<MYSQL_BIND> make_bindings(std::span<const Param> params) {
-  std::vector<MYSQL_BIND> binds(params.size());
-  for (size_t i = 0; i < params.size(); ++i) {
-    MYSQL_BIND& bind = binds[i];
-    if (const auto* number = std::get_if<int64_t>(&params[i])) {
-      bind.buffer_type = MYSQL_TYPE_LONGLONG;
-      bind.buffer = const_cast<int64_t*>(number);  // the library does not modify parameters
+// Replaces each '?' with a literal. A hexadecimal literal is a binary string in every character set and sql_mode,
+// whereas escaping depends on both.
+std::string with_literals(std::string_view statement, std::span<const Param> params) {
+  std::string text;
+  for (const Param& param : params) {
+    const size_t mark = statement.find('?');
+    text += statement.substr(0, mark);
+    statement.remove_prefix(mark + 1);
+    if (const auto* number = std::get_if<int64_t>(&param)) {
+      text += std::to_string(*number);
       continue;
     }
-    const auto* text = std::get_if<std::string_view>(&params[i]);
-    const std::string_view bytes = text == nullptr ? std::get<Blob>(params[i]).bytes : *text;
-    bind.buffer_type = MYSQL_TYPE_BLOB;  // also for text, to avoid character set conversion
-    bind.buffer = const_cast<char*>(bytes.data() == nullptr ? "" : bytes.data());
-    bind.buffer_length = bytes.size();
+    const auto* blob = std::get_if<Blob>(&param);
+    text.append("X'").append(to_hex(blob != nullptr ? blob->bytes : std::get<std::string_view>(param))).append("'");
   }
-  return binds;
+  text += statement;
+  return text;
+}
+
+std::vector<Row> rows_of(MYSQL_RES* result) {
+  const size_t columns = mysql_num_fields(result);
+  const MYSQL_FIELD* const fields = mysql_fetch_fields(result);
+  std::vector<Row> rows;
+  rows.reserve(mysql_num_rows(result));
+  while (const MYSQL_ROW values = mysql_fetch_row(result)) {
+    const unsigned long* const lengths = mysql_fetch_lengths(result);
+    Row& row = rows.emplace_back(columns);
+    for (size_t i = 0; i < columns; ++i) {
+      if (values[i] == nullptr) continue;
+      if (is_number(fields[i].type)) {
+        std::from_chars(values[i], values[i] + lengths[i], row[i].number);
+      } else {
+        row[i].text.assign(values[i], lengths[i]);
+      }
+    }
+  }
+  return rows;
 }
 
 }  // namespace
@@ -109,11 +134,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
   auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
   if (!ready) return std::unexpected(std::move(ready.error()));
-  const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
-  opened->settings_ = fmt::format(
-      "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);
-  ready = opened->script(opened->settings_, deadline);
-  if (!ready) return std::unexpected(std::move(ready.error()));
+  opened->lock_timeout_secs_ = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
   const auto limit = opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline);
   if (!limit) return std::unexpected(limit.error());
   opened->max_packet_bytes_ = static_cast<uint64_t>(limit->rows.front().front().number);
@@ -171,113 +192,57 @@ std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const ch
   return fail(kind, fmt::format("{}: {}", name_, message));
 }
 
-std::unexpected<Error> MariadbConnection::make_error(MYSQL_STMT* statement) {
-  return make_error(mysql_stmt_errno(statement), mysql_stmt_error(statement));
-}
-
-Result<MYSQL_STMT*> MariadbConnection::prepared(std::string_view text) {
-  std::string key(text);
-  if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
-  if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
-  Statement statement(mysql_stmt_init(connection_.get()));
-  if (statement == nullptr) return make_error(mysql_errno(connection_.get()), mysql_error(connection_.get()));
-  // Makes the library report each column's longest value, which determines the buffer sizes.
-  const my_bool enable = 1;
-  mysql_stmt_attr_set(statement.get(), STMT_ATTR_UPDATE_MAX_LENGTH, &enable);
-  if (mysql_stmt_prepare(statement.get(), text.data(), text.size()) != 0) return make_error(statement.get());
-  return statements_.emplace(std::move(key), std::move(statement)).first->second.get();
-}
-
-Result<std::vector<Row>> MariadbConnection::fetch_rows(MYSQL_STMT* statement) {
-  const std::unique_ptr<MYSQL_RES, Close> meta(mysql_stmt_result_metadata(statement));
-  if (meta == nullptr) return std::vector<Row>();
-  if (mysql_stmt_store_result(statement) != 0) return make_error(statement);
-  const size_t columns = mysql_num_fields(meta.get());
-  struct Column {
-    int64_t number = 0;
-    std::string text;
-    unsigned long length = 0;
-    my_bool null = 0;
-  };
-  std::vector<Column> buffers(columns);
-  std::vector<MYSQL_BIND> binds(columns);
-  const std::unique_ptr<MYSQL_RES, Close> stored(mysql_stmt_result_metadata(statement));  // max_length is set only now
-  const MYSQL_FIELD* const fields = mysql_fetch_fields(stored.get());
-  for (size_t i = 0; i < columns; ++i) {
-    binds[i].is_null = &buffers[i].null;
-    binds[i].length = &buffers[i].length;
-    if (is_number(fields[i].type)) {
-      binds[i].buffer_type = MYSQL_TYPE_LONGLONG;
-      binds[i].buffer = &buffers[i].number;
-      continue;
-    }
-    buffers[i].text.resize(fields[i].max_length);
-    binds[i].buffer_type = MYSQL_TYPE_BLOB;
-    binds[i].buffer = buffers[i].text.data();
-    binds[i].buffer_length = buffers[i].text.size();
-  }
-  if (mysql_stmt_bind_result(statement, binds.data()) != 0) return make_error(statement);
-  std::vector<Row> rows;
-  rows.reserve(mysql_stmt_num_rows(statement));
-  int code = mysql_stmt_fetch(statement);
-  for (; code == 0; code = mysql_stmt_fetch(statement)) {
-    Row& row = rows.emplace_back(columns);
-    for (size_t i = 0; i < columns; ++i) {
-      if (buffers[i].null != 0) continue;
-      row[i].number = buffers[i].number;
-      if (!is_number(fields[i].type)) row[i].text.assign(buffers[i].text, 0, buffers[i].length);
-    }
-  }
-  mysql_stmt_free_result(statement);
-  if (code == MYSQL_NO_DATA) return rows;
-  return code == MYSQL_DATA_TRUNCATED ? fail(ErrorCode::io, fmt::format("{}: a value was truncated", name_))
-                                      : make_error(statement);
-}
-
-Result<QueryResult> MariadbConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
-  if (timed_out_) return std::unexpected(*timed_out_);
-  if (deadline.expired()) return fail(ErrorCode::timeout, name_);
-  const Call call(*this, deadline);
-  const auto statement = prepared(text);
-  if (!statement) return std::unexpected(statement.error());
-  std::vector<MYSQL_BIND> binds = make_bindings(params);
-  if (!binds.empty() && mysql_stmt_bind_param(*statement, binds.data()) != 0) return make_error(*statement);
-  if (mysql_stmt_execute(*statement) != 0) return make_error(*statement);
-  QueryResult result;
-  if (mysql_stmt_field_count(*statement) == 0) result.changed = mysql_stmt_affected_rows(*statement);
-  auto rows = fetch_rows(*statement);
-  if (!rows) return std::unexpected(std::move(rows.error()));
-  result.rows = std::move(*rows);
-  return result;
-}
-
-Result<void> MariadbConnection::script(std::string_view statements, Deadline deadline) {
+Result<QueryResult> MariadbConnection::query(std::string_view statements, size_t wanted, Deadline deadline) {
   if (timed_out_) return std::unexpected(*timed_out_);
   if (deadline.expired()) return fail(ErrorCode::timeout, name_);
   const Call call(*this, deadline);
   MYSQL* const raw = connection_.get();
+  QueryResult result;
   int code = mysql_real_query(raw, statements.data(), statements.size());
-  while (code == 0) {
-    const std::unique_ptr<MYSQL_RES, Close> ignored(mysql_store_result(raw));
-    if (timed_out_) break;
+  for (size_t i = 0; code == 0; ++i) {
+    const std::unique_ptr<MYSQL_RES, Close> stored(mysql_store_result(raw));
+    if (timed_out_ || (stored == nullptr && mysql_field_count(raw) > 0)) break;
+    if (i == wanted && stored != nullptr) result.rows = rows_of(stored.get());
+    if (i == wanted && stored == nullptr) result.changed = mysql_affected_rows(raw);
     code = mysql_next_result(raw);
-    if (code == -1) return {};  // no more results
+    if (code == -1) return result;  // no more results
   }
   return make_error(mysql_errno(raw), mysql_error(raw));
 }
 
+Result<QueryResult> MariadbConnection::run(std::string_view statement, std::span<const Param> params,
+                                           Deadline deadline) {
+  if (deadline.expired()) return fail(ErrorCode::timeout, name_);  // needs no ROLLBACK
+  const std::string text = with_literals(statement, params);
+  unsigned int status = 0;
+  mariadb_get_infov(connection_.get(), MARIADB_CONNECTION_SERVER_STATUS, &status);
+  if ((status & SERVER_STATUS_IN_TRANS) != 0) return query(text, 0, deadline);
+  // The session may have any isolation level, and autocommit may be off.
+  Result<QueryResult> result = query(fmt::format("{}; {}; COMMIT", kReadCommitted, text), 1, deadline);
+  // The failure has skipped the COMMIT.
+  if (!result && usable() && !script("ROLLBACK", deadline)) usable_ = false;
+  return result;
+}
+
+Result<void> MariadbConnection::script(std::string_view statements, Deadline deadline) {
+  return drop_value(query(statements, SIZE_MAX, deadline));
+}
+
 Result<void> MariadbConnection::begin(std::string_view statements, Deadline deadline) {
-  return script(fmt::format("{}; {}", settings_, statements), deadline);
+  return script(
+      fmt::format("SET SESSION innodb_lock_wait_timeout = {}; {}; {}", lock_timeout_secs_, kReadCommitted, statements),
+      deadline);
 }
 
 // The server closes a connection that exceeds the limit, which would look like an outage.
 Result<void> MariadbConnection::check_value_size(uint64_t bytes) const {
-  constexpr uint64_t kOtherParamsBytes = 4096;  // a path and some numbers
-  if (bytes + kOtherParamsBytes <= max_packet_bytes_) return {};
+  constexpr uint64_t kRestOfStatementBytes = 8192;  // includes a path
+  const uint64_t needed_bytes = 2 * bytes + kRestOfStatementBytes;
+  if (needed_bytes <= max_packet_bytes_) return {};
   return fail_client_safe(
       ErrorCode::too_large,
-      fmt::format("{} bytes do not fit in the database's max_allowed_packet of {} bytes; raise that setting", bytes,
-                  max_packet_bytes_));
+      fmt::format("{} bytes do not fit in the database's max_allowed_packet of {} bytes; raise it to at least {}",
+                  bytes, max_packet_bytes_, needed_bytes));
 }
 
 }  // namespace ragfs::sql
