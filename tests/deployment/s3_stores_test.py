@@ -353,6 +353,26 @@ def check_file_cannot_replace_leftover_directory(store: str, tmp_path: Path) -> 
     assert objects_below(store, "reuse/") == {"gone/f": "x", "kept": "k"}
 
 
+def check_move_keeps_nested_markers(store: str, tmp_path: Path) -> None:
+    """The store can lose a directory's marker that is written at the same time as a key below it."""
+    markers = [f"{branch}/" + "sub/" * depth for branch in "abc" for depth in range(6)]
+    put_objects(store, {f"nested/from/{marker}": "" for marker in markers})
+    written, too_early = {"/tree/nested/to/"}, []
+
+    def watched(request):
+        is_marker = request.method == "PUT" and request.path.endswith("/")
+        if is_marker and request.path.rsplit("/", 2)[0] + "/" not in written:
+            too_early.append(request.path)
+        response = send(store, request)
+        if is_marker:
+            written.add(request.path)
+        return response
+
+    with endpoint(watched) as url:
+        succeeds(*cli(tmp_path, url, "nested"), "mv", "/local/from", "/local/to")
+    assert too_early == [] and len(written) == len(markers) + 1
+
+
 def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_path):
     with endpoint(lambda request: send(seaweedfs, request)) as disguised:
         for prefix, url in (("direct", seaweedfs), ("proxied", disguised)):
@@ -375,3 +395,4 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
             succeeds(*options, "mv", "/local/d", "/local/e")
             assert objects_below(seaweedfs, f"{prefix}/e/") == {"kept": "k"}
     check_file_cannot_replace_leftover_directory(seaweedfs, tmp_path)
+    check_move_keeps_nested_markers(seaweedfs, tmp_path)

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <ranges>
 
 #include "ragfs/backends/s3/key_codec.h"
@@ -96,11 +97,19 @@ Result<void> DirectoryMove::create_targets() {
     // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
     if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
-  if (!status) return status;
-  const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, directory_markers_);
-  for (size_t i = 0; i < written.size(); ++i) {
-    if (written[i] || may_have_applied(written[i].error())) created_.emplace(directory_markers_[i].key, "");
-    if (status && !written[i]) status = std::unexpected(written[i].error());
+  // On a hierarchical store, a concurrent PUT below a new directory can erase its marker (hierarchy.h).
+  std::map<ptrdiff_t, std::vector<Bucket::Put>> markers_by_depth;
+  const bool parents_first = bucket_.is_known_hierarchical();
+  for (const Bucket::Put& put : directory_markers_) {
+    markers_by_depth[parents_first ? std::ranges::count(put.key, '/') : 0].push_back(put);
+  }
+  for (const auto& [depth, markers] : markers_by_depth) {
+    if (!status) break;
+    const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, markers);
+    for (size_t i = 0; i < written.size(); ++i) {
+      if (written[i] || may_have_applied(written[i].error())) created_.emplace(markers[i].key, "");
+      if (status && !written[i]) status = std::unexpected(written[i].error());
+    }
   }
   return status ? verify_targets() : status;
 }

@@ -4,7 +4,8 @@
 // - appears as a common prefix in the listing of its parent, and later disappears without any request from us;
 // - can end a listing without a delimiter early, although the response claims to be complete;
 // - makes a PUT of the same name fail with status 500.
-// Besides, a PUT below a file turns that file into a directory.
+// Besides, a PUT below a file turns that file into a directory. A PUT also creates its missing parent directories, and
+// that step is not atomic: it can erase the marker of a parent that another request has just written.
 // Thread-safety: may be called from any thread.
 #pragma once
 
