@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <string_view>
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -46,7 +47,7 @@ ClientResult<void> check_git_ref(const std::string& ref) {
 ClientResult<void> check_git_path(const std::string& path, const std::string& argument) {
   const std::string prefix = fmt::format("invalid {0}: {0} ", argument);
   const auto invalid = [&](std::string_view reason) {
-    return fail_with("AGFSInvalidPathError", fmt::format("{}{}: {:?}", prefix, reason, path));
+    return fail_with("AGFSInvalidPathError", fmt::format("{}{}: {:?}", prefix, reason, lossy_utf8(path)));
   };
   if (path.empty()) return fail_with("AGFSInvalidPathError", prefix + "must be non-empty");
   if (path.starts_with('/') || path.ends_with('/')) return invalid("must not start or end with '/'");

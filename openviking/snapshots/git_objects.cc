@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "openviking/snapshots/libgit2.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -166,8 +167,9 @@ ClientResult<std::string> encode_tree(const GitTree& tree) {
   std::map<std::string, std::string> sorted;
   for (const auto& [name, entry] : tree) {
     if (name.contains('\n')) {  // Git allows this, but upstream cannot serialize such a tree
+      // fmt 9 aborts if it has to escape invalid UTF-8.
       return fail_with("RuntimeError",
-                       fmt::format("tree serialization: Newlines are invalid in file paths: {:?}", name));
+                       fmt::format("tree serialization: Newlines are invalid in file paths: {:?}", lossy_utf8(name)));
     }
     const git_oid oid = oid_of(entry.oid);
     sorted[entry.is_dir() ? name + "/" : name] = fmt::format("{:o} {}", entry.mode, name)

@@ -11,6 +11,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -83,8 +84,8 @@ ClientResult<void> check_log_limits(const std::set<std::string>& paths) {
   for (const std::string& path : paths) {
     const size_t depth = static_cast<size_t>(std::ranges::count(path, '/')) + 1;
     if (depth <= kMaxLogPathDepth) continue;
-    return fail_with("AGFSInvalidOperationError",
-                     fmt::format("log filter path {:?} has depth {}, exceeds limit {}", path, depth, kMaxLogPathDepth));
+    return fail_with("AGFSInvalidOperationError", fmt::format("log filter path {:?} has depth {}, exceeds limit {}",
+                                                              lossy_utf8(path), depth, kMaxLogPathDepth));
   }
   return {};
 }

@@ -51,6 +51,12 @@ class GitSnapshotsTest : public testing::Test {
   std::unique_ptr<Client> client_;
 };
 
+// Regression test: formatting the error message aborted the process.
+TEST_F(GitSnapshotsTest, RejectsNameWithNewlineAndInvalidUtf8) {
+  put("a.\xff\xff\xff\xff\xff\xff\xff\xff\b\t\n\xd8", "x");
+  EXPECT_FALSE(commit().has_value());
+}
+
 TEST_F(GitSnapshotsTest, ReadsPackedRefs) {
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
