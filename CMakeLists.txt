@@ -78,6 +78,7 @@ ragfs_embed_text(ragfs_runtime docs/metrics.md ragfs/runtime/metrics_page.h ragf
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)
+  include(cmake/Console.cmake)
 endif()
 ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc ragfs/cli/server_client.cc

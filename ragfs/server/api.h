@@ -21,6 +21,8 @@ void add_status_routes(Router& router);  // health, ready, version, metrics
 // Returns the problems in `report`, and those of the server itself. The server is healthy if there are none.
 std::vector<std::string> health_problems(Services& services, const HealthReport& report);
 
+void add_console_routes(Router& router);  // the front page, the web console's files, whoami
+
 // Returns all metrics in the Prometheus text format. Label values that may reveal host paths or server addresses are
 // replaced with numbers, unless `caller` may see them (Caller::sees_host_details()).
 std::string metrics_text(Services& services, const Caller& caller);

@@ -56,13 +56,6 @@ HttpResponse range_not_satisfiable(uint64_t file_size) {
   return response;
 }
 
-HttpResponse bytes_reply() {
-  HttpResponse response;
-  response.content_type = "application/octet-stream";
-  response.headers.emplace_back("X-Content-Type-Options", "nosniff");
-  return response;
-}
-
 struct ReadRequest {
   Path path;
   Span span;

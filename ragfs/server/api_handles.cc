@@ -142,8 +142,7 @@ HttpResponse read_handle(Services& services, Call& call) {
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
   auto length = static_cast<uint64_t>(size->value_or(kDefaultReadBytes));  // -1 becomes the maximum
   const uint64_t from = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
-  HttpResponse response;
-  response.content_type = "application/octet-stream";
+  HttpResponse response = bytes_reply();
   if (length > kMaxReadBytes) {
     const auto info = services.fs().stat(call.context, use->info.path);
     if (!info) return error_reply(info.error());
@@ -227,8 +226,7 @@ HttpResponse stream_handle(Services& services, Call& call) {
   const auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
-  HttpResponse response;
-  response.content_type = "application/octet-stream";
+  HttpResponse response = bytes_reply();
   response.source =
       std::make_unique<FileSource>(services, call.context, use->info.path, use->info.position, std::nullopt);
   return response;

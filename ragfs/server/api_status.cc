@@ -54,10 +54,6 @@ HttpResponse capabilities(Services& services, Call&) {
                      {"features", {"handlefs", "grep", "digest", "stream", "touch", "tree", "glob", "cache"}}});
 }
 
-HttpResponse service_info(Services& services, Call&) {
-  return json_reply({{"service", "ragfs"}, {"version", services.version}, {"status", "running"}});
-}
-
 HttpResponse metrics(Services& services, Call& call) {
   HttpResponse response;
   response.content_type = "text/plain; version=0.0.4; charset=utf-8";
@@ -84,8 +80,6 @@ void add_status_routes(Router& router) {
     router.add({"GET", prefix + "/ready", Access::open, ready, RunOn::loop});
     router.add({"GET", prefix + "/metrics", Access::metrics, metrics, RunOn::loop});
   }
-  router.add({"GET", "/", Access::open, service_info, RunOn::loop});
-  router.add({"GET", "/api/v1", Access::open, service_info, RunOn::loop});
   router.add({"GET", "/api/v1/capabilities", Access::token, capabilities, RunOn::loop});
   router.add({"GET", "/api/v1/version", Access::token, version_info, RunOn::loop});
 }

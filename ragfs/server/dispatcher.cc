@@ -12,6 +12,7 @@
 #include <string>
 
 #include "ragfs/server/api.h"
+#include "ragfs/server/console.h"
 #include "ragfs/server/openapi.h"
 #include "ragfs/server/redaction.h"
 #include "ragfs/server/reply.h"
@@ -77,6 +78,7 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
       has_tokens_(!tokens.empty()),
       tokens_(std::make_shared<const TokenSet>(std::move(tokens))),
       local_only_(local_only) {
+  add_console_routes(router_);
   add_file_routes(router_);
   add_batch_routes(router_);
   add_search_routes(router_);
@@ -105,6 +107,8 @@ std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& request)
   if (local_only_ && host != nullptr && !is_loopback_host(*host)) {
     return error_reply(421, "permission_denied", "a server without tokens accepts only localhost as Host");
   }
+  // Any page may link to the console. Opening it changes nothing, and its policy forbids frames.
+  if (request.method == "GET" && request.target == "/" && prefers_html(request)) return std::nullopt;
   // Browsers set Host from the URL, so this is the server's own origin even behind a forwarded port.
   const std::string_view scheme = services_.config.tls_certificate_file.empty() ? "http" : "https";
   const auto is_own = [&](std::string_view origin) {

@@ -889,12 +889,39 @@ paths:
   /:
     get:
       operationId: serviceInfo
-      summary: Identify the service.
+      summary: Identify the service. If Accept starts with text/html, get the web console instead.
       <<: *public
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {$ref: '#/components/schemas/ServiceInfo'}}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ServiceInfo'}}
+            text/html: {schema: {}}
+            text/plain: {schema: {}}
+        <<: *common_errors
+
+  /console/{name}:
+    get:
+      operationId: consoleFile
+      summary: Get a static file of the web console.
+      <<: *public
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content: {text/html: {}, text/css: {}, text/javascript: {}, image/svg+xml: {}}
+        <<: *common_errors
+
+  /api/v1/whoami:
+    get:
+      operationId: whoami
+      summary: Get the caller's root, account and scopes.
+      <<: *needs_token
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Caller'}}}
         <<: *common_errors
 
   /api/v1:
@@ -1658,6 +1685,15 @@ components:
         version: {type: string}
         gitCommit: {type: string}
         buildTime: {type: string}
+    Caller:
+      type: object
+      additionalProperties: false
+      required: [root, account, scopes]
+      properties:
+        root: {type: string}
+        root_b64: {type: string}
+        account: {type: string}
+        scopes: {type: array, items: {enum: [read, write, admin, metrics]}}
     ServiceInfo:
       type: object
       additionalProperties: false

@@ -14,6 +14,13 @@ HttpResponse json_reply(const Json& json, unsigned status) {
   return response;
 }
 
+HttpResponse bytes_reply() {
+  HttpResponse response;
+  response.content_type = "application/octet-stream";
+  response.headers.emplace_back("X-Content-Type-Options", "nosniff");
+  return response;
+}
+
 HttpResponse message_reply(std::string_view message, unsigned status) {
   return json_reply(Json{{"message", message}}, status);
 }

@@ -14,6 +14,8 @@
 namespace ragfs::server {
 
 HttpResponse json_reply(const Json& json, unsigned status = 200);
+// Returns an empty response for file contents. Its headers keep a browser from running them as a page or a script.
+HttpResponse bytes_reply();
 // Returns {"message": message}.
 HttpResponse message_reply(std::string_view message, unsigned status = 200);
 // Returns {"error": text, "kind": "not_found"} with the status that status_of() gives the error's code.

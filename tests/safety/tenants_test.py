@@ -25,8 +25,8 @@ TOKENS = {
 
 # Every route and the scope that it needs. test_the_table_lists_every_route fails when a route is added to the server.
 ROUTES = {
-    "nothing": "GET / | GET /api/v1 | GET /health | GET /ready | GET ~/health | GET ~/ready",
-    "a token": "GET /openapi.json | GET ~/openapi.json | GET ~/version | GET ~/capabilities",
+    "nothing": "GET / | GET /console/{name} | GET /api/v1 | GET /health | GET /ready | GET ~/health | GET ~/ready",
+    "a token": "GET /openapi.json | GET ~/openapi.json | GET ~/version | GET ~/capabilities | GET ~/whoami",
     "read": """GET ~/files | GET ~/directories | GET ~/list | GET ~/stat | GET ~/readlink | POST ~/read_many
         | POST ~/stat_many | GET ~/abstracts | POST ~/grep | POST ~/digest | GET ~/glob | GET ~/tree | GET ~/handles
         | POST ~/handles/open | GET ~/handles/{id} | DELETE ~/handles/{id} | GET ~/handles/{id}/read

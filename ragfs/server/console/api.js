@@ -1,0 +1,31 @@
+// Calls the HTTP API with the user's token. The token is kept for the lifetime of the tab and is never part of a URL.
+
+const TOKEN_KEY = "ragfs.token";
+
+export const hasToken = () => sessionStorage.getItem(TOKEN_KEY) !== null;
+export const setToken = (token) => sessionStorage.setItem(TOKEN_KEY, token);
+export const forgetToken = () => sessionStorage.removeItem(TOKEN_KEY);
+
+// The parameter `path` is already percent-encoded (paths.js). The URL is relative, so a proxy may add a prefix.
+export function urlOf(route, {path, ...parameters} = {}) {
+  const query = [path && `path=${path}`, new URLSearchParams(parameters).toString()].filter(Boolean).join("&");
+  return `api/v1/${route}${query && `?${query}`}`;
+}
+
+// Returns a successful Response. Otherwise throws an Error, with `status` if the server answered.
+// A 401 also fires "unauthorized" on the window. With a `body`, the request is a POST.
+export async function request(route, parameters, {body, signal} = {}) {
+  const token = sessionStorage.getItem(TOKEN_KEY);
+  const headers = token ? {Authorization: `Bearer ${token}`} : {};
+  const options = body ? {method: "POST", body: JSON.stringify(body)} : {};
+  const response = await fetch(urlOf(route, parameters), {...options, headers, signal, cache: "no-store"}).catch(() => {
+    throw new Error("The server does not answer. Check that it is running and reachable.");
+  });
+  if (response.ok) return response;
+  const reply = await response.json().catch(() => ({}));
+  const isCurrentToken = token === sessionStorage.getItem(TOKEN_KEY);
+  if (response.status === 401 && isCurrentToken) dispatchEvent(new Event("unauthorized"));
+  throw Object.assign(new Error(reply.error ?? `HTTP status ${response.status}`), {status: response.status});
+}
+
+export const json = async (...args) => (await request(...args)).json();

@@ -1,0 +1,334 @@
+"""The web console in a real browser. Starting Chromium is slow, so each test is a sequence of steps."""
+
+import base64
+import os
+import select
+import socket
+import uuid
+from urllib.parse import quote
+
+import pytest
+
+from browser import DOWN, ENTER, HOME, LEFT, RIGHT, TAB, chromium
+from ragfs_server import Server
+
+pytestmark = pytest.mark.integration
+
+GUIDE = """# Tide guide
+
+Read the **gauge** & `a < b` &copy; [twice](../notes/log.txt), then go to [the end](#the-end).
+
+| port | height |
+|---|--:|
+| Brest | 7 m |
+
+- [x] calibrate
+
+## The end
+"""
+HOSTILE = """# Hostile
+
+<script>window.hacked = 1</script>
+
+<img src="{remote}/html.png" onerror="window.hacked = 1"><iframe src="{remote}/frame"></iframe>
+
+<style>body {{ background: url({remote}/style.png) }}</style>
+
+Inline <code><img src=x onerror="window.hacked = 1"></code> and &lt;img src=x onerror="window.hacked = 1"&gt;
+
+[a](javascript:window.hacked=1) [b](JaVaScRiPt&#58;window.hacked=1) [c](<java&#9;script:window.hacked=1>)
+[d](data:text/html,x) <javascript:window.hacked=1> [e][ref] [f](blob:https://tree.invalid/x)
+[api](/api/v1/files?path=/queue/jobs/dequeue) ![tracker]({remote}/image.png) ![g](javascript:window.hacked=1)
+
+[ref]: vbscript:x
+"""
+ODD_NAMES = {b"<img src=x onerror=window.hacked=1>": "<img src=x onerror=window.hacked=1>",
+             b"a b+c%41#d?e&f=g\\'\"": "a b+c%41#d?e&f=g\\'\"",
+             "潮汐".encode(): "潮汐",
+             b"latin-\xe9": "latin-\ufffd",
+             "line\nbreak\u202egpj.exe".encode(): "line\\u000abreak\\u202egpj.exe"}
+PIXEL = base64.b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
+
+
+def write_files(directory, files):
+    for name, content in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_bytes(content if isinstance(content, bytes) else content.encode())
+
+
+def open_path(browser, server, path):
+    browser.driver.get(f"{server.url}/#/files{path}")
+
+
+def browse(browser, server):
+    write_files(server.data, {"docs/.abstract.md": "All about *tides*.", "docs/.overview.md": "## Contents",
+                              "docs/guide.md": GUIDE, "notes/log.txt": "first\nthe Gauge (north) broke\n"})
+    (server.data / "void").mkdir()
+    # A link from another site opens the console, although this server rejects other cross-origin requests.
+    browser.driver.get("data:text/html," + quote(f'<a href="{server.url}/#/files/local">link</a>'))
+    browser.driver.find_element("tag name", "a").click()
+    browser.see("#content tr", "docs", "All about")
+    browser.see("[role=treeitem]", "docs", "All about")
+    browser.click("#content a", "docs")
+    browser.see(".abstract em", "tides")
+    browser.see(".markdown h2", "Contents")
+    browser.click("#content a", "guide.md")
+    browser.see(".markdown h1", "Tide guide")
+    browser.see(".markdown p", "Read the gauge & a < b © twice")
+    browser.see(".markdown td.right", "7 m")
+    browser.click(".markdown a", "twice")
+    browser.see(".source", "the Gauge (north) broke")
+    browser.driver.back()
+    browser.driver.refresh()
+    browser.see("[aria-selected=true]", "guide.md")
+    browser.click(".actions a", "Source")
+    browser.see(".source", "# Tide guide")
+    open_path(browser, server, "/local/void")
+    browser.see(".empty", "This directory is empty")
+    open_path(browser, server, "/local/later.txt")
+    browser.see("[role=alert]", "Not found", "/local/later.txt")
+    write_files(server.data, {"later.txt": "now it exists"})
+    server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
+    browser.click("[role=alert] button", "Try again")
+    browser.see(".source", "now it exists")
+
+
+def search(browser, server):
+    open_path(browser, server, "/local")
+    browser.see("#content tr", "docs")
+    browser.type("/gauge (n" + ENTER)
+    browser.see("#content [role=status]", "1 match")
+    assert browser.texts("mark") == ["Gauge (n"]
+    browser.click(".match")
+    browser.see(".source .marked", "the Gauge (north) broke")
+    open_path(browser, server, "/local")
+    browser.see("#content tr", "docs")
+    browser.type("/GUID" + TAB + "N" + TAB + ENTER)
+    browser.see("#content td", "docs/guide.md")
+    for query, selector, expected in (("q=ab.ut&in=regex", "#content h2", "docs/.abstract.md"),
+                                      ("q=*.txt&in=names", "#content td", "notes/log.txt"),
+                                      ("q=ab.ut&in=text", ".empty", "No matches"),
+                                      ("q=(&in=regex", "[role=alert]", "Invalid request")):
+        open_path(browser, server, f"/local?{query}")
+        browser.see(selector, expected)
+
+
+def use_keyboard_and_themes(browser, server):
+    open_path(browser, server, "/local")
+    browser.driver.refresh()
+    browser.see("[role=treeitem]", "docs")
+    for _ in range(20):
+        if browser.evaluate("document.activeElement.role") == "treeitem":
+            break
+        browser.type(TAB)
+    browser.type(HOME + DOWN + DOWN + RIGHT)
+    browser.see("[role=treeitem]", "guide.md")
+    browser.type(RIGHT + ENTER)
+    browser.see(".markdown h1", "Tide guide")
+    browser.see("[aria-selected=true]", "guide.md")
+    browser.type(LEFT + LEFT)
+    browser.see("[aria-expanded=false]:focus", "docs")
+
+    def is_dark():
+        return int(browser.evaluate("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0]")) < 128
+
+    for scheme in ("light", "dark"):
+        browser.driver.execute_cdp_cmd("Emulation.setEmulatedMedia",
+                                       {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+        browser.wait(lambda: is_dark() == (scheme == "dark"), f"{scheme} theme")
+    browser.click("#theme")
+    browser.driver.refresh()
+    assert not is_dark(), "the user's choice overrides the system's"
+
+
+def open_unusual_files(browser, server):
+    write_files(server.data / "odd", {f"{os.fsdecode(name)}/f.txt": name.hex() for name in ODD_NAMES})
+    write_files(server.data / "many", {f"{number:04}": "" for number in range(300)})
+    write_files(server.data, {"blob.bin": b"\x7fELF\0\1", "huge.log": "a line of the log, " * 20_000, "dot.gif": PIXEL,
+                              "deep.md": ">" * 500 + " bottom"})
+    os.truncate(server.data / "huge.log", 1 << 33)
+    server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
+    for name, shown in ODD_NAMES.items():
+        open_path(browser, server, "/local/odd")
+        browser.click("#content a", shown)
+        browser.click("#content a", "f.txt")
+        browser.see(".source", name.hex())
+    open_path(browser, server, "/local/many")
+    browser.see(".notice", "first 200 entries")
+    browser.click(".notice button", "Show more")
+    browser.see("#content td", "0299")
+    for name, selector, expected in (("huge.log", ".notice", "first 256 KiB"), ("many/0299", ".empty", "is empty"),
+                                     ("deep.md", ".notice", "too complex"), ("blob.bin", ".empty", "binary file")):
+        open_path(browser, server, f"/local/{name}")
+        browser.see(selector, expected)
+    open_path(browser, server, "/local/dot.gif")
+    browser.wait(lambda: browser.evaluate("document.querySelector('.preview img')?.naturalWidth") == 1, "image")
+    assert browser.evaluate("window.hacked") is None
+
+
+def follow_a_link_to_a_queue(browser, server):
+    server.request("POST", "/api/v1/directories?path=/queue/jobs")
+    server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"the only job")
+    open_path(browser, server, "/queue/jobs/dequeue")
+    browser.see(".empty", "control file")
+    assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
+    browser.click(".empty button", "Read it")
+    browser.see(".source", "the only job")
+
+
+def open_hostile_files(browser, server, listener):
+    remote = f"http://127.0.0.1:{listener.getsockname()[1]}"
+    script = "localStorage.hacked = 1"
+    server.request("PUT", "/api/v1/files?path=/local/hostile.md", HOSTILE.format(remote=remote).encode())
+    server.request("PUT", "/api/v1/files?path=/local/page.html", f"<!doctype html><script>{script}</script>".encode())
+    server.request("PUT", "/api/v1/files?path=/local/code.js", script.encode())
+    open_path(browser, server, "/local/hostile.md")
+    browser.see(".markdown", "<script>window.hacked = 1</script>", "Image: tracker")
+    tags = browser.evaluate("[...document.querySelectorAll('.markdown *')].map((each) => each.localName)")
+    assert set(tags) == {"h1", "p", "pre", "code", "a", "span"}
+    assert browser.evaluate("[...document.querySelectorAll('.markdown a')].map((each) => each.href)") == [
+        f"{server.url}/#/files/api/v1/files", f"{remote}/image.png"]
+    assert browser.errors() == [], "the policy had nothing to block"
+
+    # Suppose that the renderer had a bug: neither injected markup nor a stored file can run or reach another origin.
+    handle = server.json("POST", "/api/v1/handles/open?path=/local/code.js")[1]["handle_id"]
+    load = """new Promise((resolve) => document.body.append(Object.assign(document.createElement(arguments[0]),
+              {src: arguments[1], onload: () => resolve("loaded"), onerror: () => resolve("blocked")})))"""
+    for tag, source in (("img", f"{remote}/x.png"), ("script", f"{remote}/x.js"), ("script", f"data:,{script}"),
+                        ("script", "/api/v1/files?path=/local/code.js"),
+                        ("script", f"/api/v1/handles/{handle}/read?offset=0"),
+                        ("script", f"/api/v1/handles/{handle}/stream")):
+        assert browser.evaluate(load, tag, source) == "blocked", source
+    browser.evaluate("document.body.append(Object.assign(document.createElement('script'), {text: arguments[0]}))",
+                     script)
+    browser.driver.get(f"{server.url}/api/v1/files?path=/local/page.html")
+    browser.wait(lambda: os.listdir(browser.downloads), "download instead of a page")
+    assert browser.evaluate("[window.hacked, localStorage.hacked]") == [None, None]
+    assert select.select([listener], [], [], 0)[0] == [], "the browser connected to another origin"
+
+
+def test_files_view():
+    with (Server(mounts="      - {path: /queue, type: queuefs}\n") as server, chromium() as browser,
+          socket.create_server(("127.0.0.1", 0)) as listener):
+        browse(browser, server)
+        search(browser, server)
+        use_keyboard_and_themes(browser, server)
+        open_unusual_files(browser, server)
+        follow_a_link_to_a_queue(browser, server)
+        open_hostile_files(browser, server, listener)
+
+
+TOKENS = {"operator": "scopes=read,write,admin,metrics", "monitor": "scopes=metrics",
+          "tenant": "account=acme root=/local/acme read-only"}
+
+
+def token(name):
+    return f"{name}-token-0123456789"
+
+
+def sign_in(browser, name):
+    browser.see("#token:focus")
+    browser.type(token(name) + ENTER)
+
+
+def act_as_tenant(browser, server):
+    open_path(browser, server, "/local/acme/plan.md")
+    sign_in(browser, "unknown")
+    browser.see(".login [role=alert]", "does not accept this token")
+    sign_in(browser, "tenant")
+    browser.see(".markdown h1", "Our plan")
+    browser.click(".actions button", "Download")
+    download = browser.downloads / "plan.md"
+    browser.wait(lambda: download.exists() and download.read_text() == "# Our plan", "download")
+    browser.driver.get(server.url)
+    browser.see("#content td", "plan.md")
+    browser.see("[role=treeitem]", "plan.md")
+    assert browser.texts("[role=treeitem]") == ["acme", "plan.md"]
+    open_path(browser, server, "/local/other/secret.md")
+    browser.see("[role=alert]", "Access denied")
+    browser.click("#views a", "Status")
+    browser.see("main", "cannot see the server's status")
+    assert token("tenant") not in browser.evaluate("location.href + document.cookie + JSON.stringify(localStorage)")
+    browser.click("#sign-out")
+    browser.driver.refresh()
+
+
+def act_as_monitor(browser):
+    sign_in(browser, "monitor")
+    browser.see("#components tr", "/local", "localfs", "ok")
+    browser.see("#hot-paths", "Needs the admin scope")
+    browser.click("#views a", "Files")
+    browser.see("main", "cannot read files")
+    browser.click("#views a", "Status")
+    browser.click("#sign-out")
+
+
+def watch_an_outage(browser, server, redis):
+    def read(name):
+        headers = {"Authorization": f"Bearer {token('operator')}"}
+        return server.request("GET", f"/api/v1/files?path=/local/{name}", headers=headers)[0]
+
+    def read_until(what, condition):
+        def read_and_check():
+            new_file = f"other/{uuid.uuid4()}"
+            write_files(server.data, {new_file: "a miss"})
+            assert {read(name) for name in [new_file, *20 * ["acme/plan.md"]]} == {200}
+            return condition()
+
+        browser.wait(read_and_check, what)
+
+    def latest(chart, series):
+        return browser.evaluate("""Chart.getChart(document.querySelectorAll('canvas')[arguments[0]])
+                                   .data.datasets[arguments[1]].data.at(-1)?.y ?? 0""", chart, series)
+
+    sign_in(browser, "operator")
+    browser.see("#components tr", "redis", "ok")
+    read_until("points in the charts",
+               lambda: 0.5 < latest(0, 0) < 1 and latest(1, 0) > 0 and 0 < latest(2, 1) < latest(2, 0))
+    read_until("hot path", lambda: "/local/acme/plan.md" in browser.texts("#hot-paths a"))
+    redis.kill()
+    read_until("provider that is down", lambda: "down" in browser.texts("#components .badge"))
+    browser.see("#components tr", "redis", "down")
+    browser.see(".banner", "Degraded")
+    redis.start()
+    read_until("recovery", lambda: browser.texts(".banner h1") == ["Healthy"])
+    browser.see("#components tr", "redis", "ok")
+    server.stop()
+    browser.see(".banner", "The server does not answer")
+
+
+def see_tiers(browser, disk):
+    cache = f"{{embedded: {{dram_bytes: 32MiB, disk: {{directories: [{disk}], capacity_bytes: 256MiB}}}}}}"
+    with Server(cache=cache) as server:
+        browser.driver.get(server.url)
+        browser.see(".tier", "Memory", "of 32 MiB")
+        browser.see(".tier", "Disk", "of 256 MiB")
+        browser.see("#components tr", "Cache disk", "ok")
+        server.json("POST", "/api/v1/disks/drain", {"directory": str(disk)})
+        browser.see("#components tr", "Cache disk", "degraded")
+        browser.see(".banner", "drained")
+
+
+def test_login_and_status_view(redis, tmp_path):
+    tokens = ";".join(f"{token(name)} {attributes}" for name, attributes in TOKENS.items())
+    cache = f"{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ['{redis.url}']}}}}"
+    with Server("tokens_env: TOKENS", environment={"TOKENS": tokens}, cache=cache) as server, chromium() as browser:
+        write_files(server.data, {"acme/plan.md": "# Our plan", "other/secret.md": "classified"})
+        act_as_tenant(browser, server)
+        act_as_monitor(browser)
+        watch_an_outage(browser, server, redis)
+        see_tiers(browser, tmp_path)
+        assert browser.errors() == []
+
+
+def test_only_browsers_get_the_page():
+    with Server() as server:
+        for accept in (None, "*/*", "application/json", "application/json, text/html"):
+            status, reply = server.json("GET", "/", headers={"Accept": accept} if accept else {})
+            assert (status, reply["service"]) == (200, "ragfs")
+        foreign = {"Accept": "text/html,*/*;q=0.8", "Sec-Fetch-Site": "cross-site"}
+        _, headers, page = server.request("GET", "/", headers=foreign)
+        assert page.startswith(b"<!doctype html>") and headers["Vary"] == "Accept"
+        assert "frame-ancestors 'none'" in headers["Content-Security-Policy"]
+        assert server.request("GET", "/api/v1/whoami", headers=foreign)[0] == 403
+        assert server.request("GET", "/console/missing.js")[0] == 404
