@@ -11,7 +11,7 @@ namespace {
 
 // The values of other labels may be host paths or server addresses.
 bool is_public_label(std::string_view name) {
-  return name == "op" || name == "status" || name == "errno" || name == "reason";
+  return name == "op" || name == "kind" || name == "status" || name == "errno" || name == "reason";
 }
 
 Json counters_json(const std::vector<std::pair<std::string, uint64_t>>& counters) {
