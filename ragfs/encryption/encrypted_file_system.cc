@@ -148,8 +148,8 @@ Result<void> EncryptedFileSystem::check_storage() {
     if (!is_sealed(guard->view())) {
       return storage_mismatch(*inner_, "it was previously mounted without encryption and contains unencrypted files");
     }
-    if (const auto known = record_.check(guard->view()); !known)
-      return storage_mismatch(*inner_, known.error().message);
+    const Result<void> has_keys = record_.check(guard->view());
+    if (!has_keys) return storage_mismatch(*inner_, has_keys.error().message);
     return {};
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
@@ -206,7 +206,11 @@ bool EncryptedFileSystem::uses_same_key(PathView a, PathView b) const {
 Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path, std::string_view content) {
   if (auto allowed = check_not_guard(path); !allowed) return std::unexpected(std::move(allowed.error()));
   const Result<RootKeyId> key = record_.sealing_key(ctx.deadline);
-  if (!key) return std::unexpected(key.error());
+  if (!key) {
+    const Error& error = key.error();
+    return fail(error.code, fmt::format("{}: cannot record the new root key: {}", path.text(), error.message),
+                error.sys_errno);
+  }
   return keys_->seal(account_of(path), content, *key);
 }
 
@@ -424,6 +428,10 @@ std::vector<Result<std::vector<FileInfo>>> EncryptedFileSystem::read_dir_many(co
 }
 
 std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  // Writing the files one by one rejects only the guard file.
+  if (std::ranges::any_of(items, [](const WriteItem& item) { return !check_not_guard(item.path); })) {
+    return FileSystem::write_many(ctx, items);
+  }
   std::vector<std::string> sealed;
   std::vector<WriteItem> stored(items.begin(), items.end());
   sealed.reserve(items.size());  // `stored` points into its strings

@@ -105,6 +105,8 @@ TEST_F(EncryptedTenants, RejectsRemovingOrReplacingTheGuardFile) {
   }
   EXPECT_EQ(kind(fs->copy(ctx, P("/single"), guard)), "invalid_operation");
   EXPECT_EQ(kind(fs->write(ctx, guard, "x", 0, WriteFlag::create)), "invalid_operation");
+  const auto batch = fs->write_many(ctx, std::array{WriteItem{guard, "x"}, WriteItem{P("/single"), "y"}});
+  EXPECT_EQ(kind(batch[0]) + " " + kind(batch[1]), "invalid_operation ok");
   EXPECT_EQ(kind(fs->compare_and_remove(ctx, guard, "")), "invalid_operation");
   EXPECT_EQ(stored(guard.text()), before);
 }
@@ -244,6 +246,36 @@ TEST(EncryptedStorage, RejectsMixingWithPlaintextOrOtherKeys) {
   ASSERT_EQ(kind(plain->create(ctx, P("/backend_meta.json"))), "ok");
   EXPECT_EQ(kind(EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::system_account)), "config")
       << "unencrypted guard file";
+}
+
+class StorageWithReadOnlyGuard final : public FileSystemWrapper {
+ public:
+  explicit StorageWithReadOnlyGuard(std::shared_ptr<FileSystem> inner) : FileSystemWrapper(std::move(inner)) {}
+  FlaggedResult<bool> compare_and_write(const Context&, PathView path, std::string_view, std::string_view) override {
+    return fail(ErrorCode::permission_denied, std::string(path.text()));
+  }
+};
+
+TEST(EncryptedStorage, NewRootKeyEncryptsNothingUntilItIsRecorded) {
+  const Context ctx;
+  const std::string old_key = std::string(64, '1') + "\n";
+  const std::string new_key = std::string(64, '2') + "\n";
+  const auto mount = [](std::shared_ptr<FileSystem> storage, const std::string& keys) {
+    return EncryptedFileSystem::open(std::move(storage), KeyRing::parse(keys).value(), KeyRule::system_account);
+  };
+  const std::shared_ptr<FileSystem> files = MemFileSystem::open({}).value();
+  ASSERT_EQ(kind(mount(files, old_key).value()->write(ctx, P("/f"), "old", 0, WriteFlag::create)), "ok");
+
+  const auto restricted = mount(std::make_shared<StorageWithReadOnlyGuard>(files), new_key + old_key).value();
+  const auto rejected = restricted->write(ctx, P("/f"), "new", 0, WriteFlag::create);
+  ASSERT_EQ(kind(rejected), "permission_denied");
+  EXPECT_EQ(rejected.error().message, "/f: cannot record the new root key: /backend_meta.json");
+  EXPECT_EQ(restricted->read(ctx, P("/f"), 0, 0)->view(), "old");
+
+  const auto rotated = mount(files, new_key + old_key).value();
+  EXPECT_EQ(kind(mount(files, old_key)), "ok") << "mounting records nothing";
+  ASSERT_EQ(kind(rotated->write(ctx, P("/f"), "new", 0, WriteFlag::create)), "ok");
+  EXPECT_EQ(kind(mount(files, old_key)), "config");
 }
 
 }  // namespace

@@ -82,7 +82,7 @@ Result<RootKeyId> KeyRecord::sealing_key(Deadline deadline) {
     if (deadline.expired()) break;
     std::this_thread::sleep_for(std::chrono::milliseconds(attempt));  // the other writer may still be syncing
   }
-  return fail(ErrorCode::would_block, fmt::format("{}: cannot record the new root key; retry later", guard_.text()));
+  return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", guard_.text()));
 }
 
 }  // namespace ragfs
