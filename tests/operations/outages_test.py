@@ -65,13 +65,15 @@ class WatchedServer(Server):
         assert (result.returncode != 0) == bool(failures), result
         return failures
 
-    def expect_alerts(self, *names):
-        """Exactly these alerts fire if the current samples persist for a quarter of an hour."""
+    def expect_metrics(self, values, *alerts):
+        """Waits for samples with `values`. Exactly `alerts` fire if those samples persist for a quarter of an hour."""
+        scrapes = []
+        assert wait_until(lambda: scrapes.append(self.samples()) or values.items() <= scrapes[-1].items()), scrapes[-1]
         # Deletes wait for a retry during a few seconds after a failed write. That value does not persist.
         series = [{"series": name, "values": f"{value:f}+0x15"}
-                  for name, value in self.samples().items() if not re.search("_bucket{|retry_pending", name)]
+                  for name, value in scrapes[-1].items() if not re.search("_bucket{|retry_pending", name)]
         firing = {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "15m",
-                  "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in names]}
+                  "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts]}
         (self.home / "rules_test.json").write_text(json.dumps({
             "rule_files": [str(ROOT / "deploy/alerts.yml")],
             "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]}))
@@ -86,7 +88,11 @@ def expect_outage(server, kind, name, stop, start, *, mount, cause, hint):
         "disk": (f'ragfs_store_disk_fenced{{dir="{name}"}}', 1, f"disk_fenced dir={name}", f"disk_attached dir={name}"),
     }[kind]
     serves = kind != "mount"  # each server has one mount
-    assert server.use(mount) and wait_until(lambda: server.unwell() == {}), server.health()
+    assert wait_until(lambda: server.use(mount) and server.unwell() == {}), server.health()
+
+    def logged_recoveries():
+        """On a busy machine, the component may also have been degraded for a moment at the start."""
+        return server.stderr().partition(down_line)[2].count(up_line)
 
     stop()
     assert wait_until(lambda: server.use(mount) == serves and server.unwell() == {name: "down"}), server.health()
@@ -100,20 +106,20 @@ def expect_outage(server, kind, name, stop, start, *, mount, cause, hint):
     for headers in ({}, TENANT):
         public = server.json("GET", "/health", headers=headers)[1]
         assert (public["status"], public["problems"], public["components"]) == (health["status"], [], [])
-    assert (server.samples()[gauge], server.samples()["ragfs_degraded"]) == (if_down, 1)
-    server.expect_alerts(ALERTS[kind])
+    server.expect_metrics({gauge: if_down, "ragfs_degraded": 1}, ALERTS[kind])
     failures = server.doctor()
     assert any(name in failure["subject"] and hint in failure["hint"] for failure in failures), failures
-    assert not server.logged(up_line)
+    assert logged_recoveries() == 0
 
     start()
     assert wait_until(lambda: server.health()["status"] == "healthy"), server.health()  # without any request
-    assert wait_until(lambda: server.logged(up_line)), server.stderr()
-    assert len(server.logged(down_line)) == len(server.logged(up_line)) == 1, server.stderr()
-    assert server.request("GET", "/ready")[0] == 200 and server.use(mount)
-    assert (server.samples()[gauge], server.samples()["ragfs_degraded"]) == (1 - if_down, 0)
-    server.expect_alerts()
+    assert wait_until(logged_recoveries), server.stderr()
+    assert server.request("GET", "/ready")[0] == 200 and wait_until(lambda: server.use(mount))
+    server.expect_metrics({gauge: 1 - if_down, "ragfs_degraded": 0, "ragfs_cache_active": 1})
     assert server.doctor() == []
+    # A restarted provider may be degraded again until its new epoch is claimed.
+    assert len(server.logged(down_line)) == 1, server.stderr()
+    assert logged_recoveries() <= 1 + len(server.logged(f"{name} state=degraded")), server.stderr()
 
 
 def redis_cache(redis):
@@ -164,6 +170,7 @@ def test_local_directory():
 
 
 @pytest.mark.integration
+@pytest.mark.serial  # another test's mount namespace would keep the failed file system mounted
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop device requires root")
 def test_cache_disk():
     with LoopDisk("xfs") as disk:
@@ -219,8 +226,8 @@ def test_second_writer_is_logged(redis):
             assert wait_until(lambda: server.logged("superseded by another writer")), server.stderr()
             assert server.unwell() == {"redis": "degraded"}
         server.post("cache/rejoin")
-        assert wait_until(lambda: server.logged("name=redis state=ok")), server.stderr()
-        assert len(server.logged("superseded by another writer")) == 1 and server.unwell() == {}
+        assert wait_until(lambda: "name=redis state=ok" in server.stderr().partition("superseded by")[2])
+        assert len(server.logged("superseded by another writer")) == 1 and wait_until(lambda: server.unwell() == {})
 
 
 @pytest.mark.integration

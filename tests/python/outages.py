@@ -39,9 +39,11 @@ def expect_outage(name: str, stop, start, writes_succeed: bool) -> None:
     health = client.health()
     assert health["status"] == "degraded" and name in health["problems"], health
     start()
-    assert wait_until(lambda: logged(f"{name} state=ok")), log.read_text()  # without any call
-    assert logged(f"{name} state=down") == logged(f"{name} state=ok") == 1, log.read_text()
-    assert write("/s3/file")
+    # The recovery needs no call.
+    assert wait_until(lambda: f"{name} state=ok" in log.read_text().partition(f"{name} state=down")[2]), log.read_text()
+    assert logged(f"{name} state=down") == 1, log.read_text()
+    assert logged(f"{name} state=ok") <= 1 + logged(f"{name} state=degraded"), log.read_text()
+    assert wait_until(lambda: write("/s3/file"))
 
 
 with (reserved_port() as port, minio_process(root, port) as minio, RedisServer() as redis,
