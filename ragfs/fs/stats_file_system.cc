@@ -86,7 +86,6 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
   return measure(Operation::read, [&] { return inner_->read(ctx, path, offset, size); });
 }
 
-// Non-blocking calls are counted but not timed. They only succeed on cache hits, which would skew the latencies.
 std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
   return measure_attempt(Operation::stat, [&] { return inner_->try_stat(ctx, path); });
 }
