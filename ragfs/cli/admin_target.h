@@ -63,7 +63,7 @@ class TargetFinder {
   Session& session_;
   std::optional<Config> config_;
   std::map<std::string, std::optional<std::string>> identities_;  // by mount path
-  std::vector<ProcessRecord> others_;                             // those that the last find() has passed over
+  std::vector<ProcessRecord> others_;                             // those that serve other trees, as of the last find()
 };
 
 }  // namespace ragfs::cli

@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdlib>
-#include <filesystem>
 #include <future>
 #include <initializer_list>
 #include <nlohmann/json.hpp>
@@ -44,9 +43,7 @@ Config with_options(Config config, const ServeOptions& options) {
   return config;
 }
 
-Result<Config> load_again(const Session& session, const ServeOptions& options, const Config& running) {
-  std::error_code ignored;
-  if (std::filesystem::is_fifo(running.source, ignored)) return running;  // a pipe can be read only once
+Result<Config> load_again(const Session& session, const ServeOptions& options) {
   Result<Config> loaded = session.load();
   if (!loaded) return loaded;
   return with_options(*std::move(loaded), options);
@@ -118,7 +115,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
   int signal_number = 0;
   while (sigwait(&signals, &signal_number) == 0 && signal_number == SIGHUP) {
-    reloader.reload(load_again(session, options, reloader.config()));
+    reloader.reload(load_again(session, options));
   }
   // A second signal terminates the process immediately.
   const sigset_t stop_signals = signal_set({SIGTERM, SIGINT});

@@ -65,7 +65,9 @@ Result<Config> Session::load_without_overrides(MountsNeeded mounts) const {
     return fail(ErrorCode::invalid_argument,
                 "no configuration found; use --root DIR or --config FILE, set RAGFS_CONFIG, or create ./ragfs.yaml");
   }
-  return load_config(name, mounts);
+  std::error_code ignored;
+  if (!piped_config_ && std::filesystem::is_fifo(name, ignored)) piped_config_ = load_config(name, mounts);
+  return piped_config_ ? *piped_config_ : load_config(name, mounts);
 }
 
 Result<Instance*> Session::instance() {

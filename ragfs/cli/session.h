@@ -4,6 +4,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "ragfs/cli/console.h"
@@ -76,6 +77,7 @@ class Session {
   GlobalOptions options_;
   bool in_shell_ = false;
   bool warnings_reported_ = false;
+  mutable std::optional<Result<Config>> piped_config_;  // a pipe can be read only once
   std::unique_ptr<Instance> instance_;
   std::unique_ptr<Admin> admin_;
 };
