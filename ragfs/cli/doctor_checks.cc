@@ -231,13 +231,20 @@ void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
   config.cache.shared = true;  // without the writer lock, claiming an epoch would supersede a running server
 }
 
-void check_openviking_storage(Config config, std::vector<Finding>& findings) {
-  if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
-  skip_unavailable_storage(config, findings);
-  if (!check_backends(config, findings)) return;
+// Checks an instance that is not the session's. `is_served` is true if a running process serves the tree.
+void check_own_instance(Config config, bool is_served, std::vector<Finding>& findings) {
+  // With revalidate_ms, the writer lock admits a second process. Claiming an epoch would then supersede the first.
+  const auto is_revalidated = [](const MountConfig& mount) { return mount.revalidate_ms > 0; };
+  if (is_served && std::ranges::any_of(config.mounts, is_revalidated)) config.cache.shared = true;
   const auto instance = Instance::open(config);
   if (!instance) return findings.push_back(failure_finding("start", instance.error()));
   check_instance(**instance, findings);
+}
+
+void check_openviking_storage(Config config, bool is_served, std::vector<Finding>& findings) {
+  if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
+  skip_unavailable_storage(config, findings);
+  if (check_backends(config, findings)) check_own_instance(std::move(config), is_served, findings);
 }
 
 // Also true if the file is invalid.
@@ -266,15 +273,18 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
     findings.push_back({"configuration", "warning: " + warning});
   }
   if (for_openviking) {
-    check_openviking_storage(*config, findings);
+    check_openviking_storage(*config, is_served, findings);
     return findings;
   }
   check_server_start(*config, is_served, findings);
   const bool may_open_cache = check_cache_settings(*config, findings);
-  if (check_backends(*config, findings) && may_open_cache) {
-    const Result<Instance*> instance = session.instance();
-    if (instance) check_instance(**instance, findings);
-    if (!instance) findings.push_back(failure_finding("start", instance.error()));
+  if (!check_backends(*config, findings) || !may_open_cache) return findings;
+  if (is_served) {
+    check_own_instance(*config, is_served, findings);
+  } else if (const Result<Instance*> instance = session.instance(); instance) {
+    check_instance(**instance, findings);
+  } else {
+    findings.push_back(failure_finding("start", instance.error()));
   }
   return findings;
 }
