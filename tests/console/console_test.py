@@ -79,7 +79,9 @@ def browse(browser, server):
     browser.click(".markdown a", "twice")
     browser.see(".source", "the Gauge (north) broke")
     browser.driver.back()
+    browser.see(".markdown h1", "Tide guide")
     browser.driver.refresh()
+    browser.see(".markdown h1", "Tide guide")
     browser.see("[aria-selected=true]", "guide.md")
     browser.click(".actions a", "Source")
     browser.see(".source", "# Tide guide")
@@ -138,6 +140,7 @@ def use_keyboard_and_themes(browser, server):
         browser.wait(lambda: is_dark() == (scheme == "dark"), f"{scheme} theme")
     browser.click("#theme")
     browser.driver.refresh()
+    browser.see(".markdown h1", "Tide guide")
     assert not is_dark(), "the user's choice overrides the system's"
 
 

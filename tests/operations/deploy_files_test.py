@@ -45,7 +45,7 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):  # noqa: 
     (tmp_path / "disk").mkdir()
     on_disk = {"embedded": {"disk": {"directories": [f"{tmp_path}/disk"], "min_free_bytes": 0}}}
     in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]},
-                "prefetch": {"enabled": False}}
+                "prefetch": {"enabled": False}, "operation_timeout_ms": 20_000}
     s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
           "secret_access_key_env": "SECRET"}
     with (Server(cache=json.dumps(on_disk), environment={"SECRET": SECRET},

@@ -14,12 +14,17 @@ from pathlib import Path
 import pytest
 
 from ragfs_server import Server
-from support import BUILD, wait_until
+from roots import serving
+from support import BUILD, run, wait_until
 from workers import EMBEDDED, worker_env
 
 NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
+# The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
+EXACT = "operation_timeout_ms: 20000, prefetch: {enabled: false}"
+MEMORY = f"{{{EXACT}}}"
 DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0, "
-        "admission: on_put, flush_ms: 1}}}")
+        f"admission: on_put, flush_ms: 1}}}}, {EXACT}}}")
+MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
 # Evaluates each line of standard input, and prints the result.
 MODULE = """
 import os, sys, ragfs_python
@@ -71,7 +76,7 @@ def read(server: Server, path: str, headers=None) -> str:
 
 
 @contextlib.contextmanager
-def python_module(config: str = EMBEDDED):
+def python_module(config: str = MODULE_CACHE):
     """Yields the process, with the function `run`, which evaluates an expression in it."""
     with subprocess.Popen([sys.executable, "-c", MODULE], env={**os.environ, **worker_env(config=config)},
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as process:
@@ -93,7 +98,7 @@ def mount(module, directory: Path, path: str = "/local") -> None:
 
 
 def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
-    with Server(before=make_tree) as server:
+    with Server(before=make_tree, cache=MEMORY) as server:
         (tmp_path / "link").symlink_to(server.data)
         cache = ("--root", tmp_path / "link", "cache")  # the server has this directory at /local
 
@@ -160,8 +165,28 @@ def test_purge_and_disk_commands_need_no_downtime():
         assert server.home.name not in json.dumps(server.json("GET", "/api/v1/status")[1])
 
 
+def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
+    make_tree(tmp_path)
+    agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": str(tmp_path / "data"), "revalidate_ms": 1000}],
+            "cache": {"provider": "redis", "namespace": "n", "operation_timeout_ms": 20_000,
+                      "redis": {"endpoints": [redis.url]}}}
+    config = "storage: " + json.dumps({"agfs": agfs})
+    (tmp_path / "ragfs.yaml").write_text(config)
+    tree = ("-c", tmp_path / "ragfs.yaml")
+    with serving(*tree):
+        assert wait_until(lambda: reply(*tree, "cache", "stats")["availability"] == "active")
+        [pointer] = redis.cli("keys", "*epoch*").split()
+        claim = redis.cli("--no-raw", "get", pointer)
+        for options in (tree, ("--root", tmp_path / "data", "--cache", redis.url)):
+            assert "cache provider redis" in ragfs(*options, "doctor").stdout
+        assert redis.cli("keys", "*epoch*").split() == [pointer] and redis.cli("--no-raw", "get", pointer) == claim
+    # Without a process, a command needs the configuration twice, although a pipe can be read only once.
+    for command in (["cache", "flush"], ["doctor"]):
+        run([BUILD / "ragfs", "-c", "/dev/stdin", *command], stdin=config)
+
+
 def test_watch_shows_each_interval():
-    with Server(before=make_tree) as server:
+    with Server(before=make_tree, cache=MEMORY) as server:
         command = [BUILD / "ragfs", "--root", server.data, "stats", "--watch", "--interval", "0.1"]
         with subprocess.Popen([*command, "--json"], stdout=subprocess.PIPE, text=True) as watch:
             rows = (json.loads(line) for line in watch.stdout)
@@ -215,7 +240,7 @@ def test_python_module_is_found_by_its_mounts(tmp_path):
 def test_several_processes_are_each_reported(tmp_path):
     make_tree(tmp_path)
     tree = ("--root", tmp_path / "data")
-    shared = f"{EMBEDDED}      shared: true\n"
+    shared = f"{MODULE_CACHE}      shared: true\n"
     with python_module(shared) as first, python_module(shared) as second, python_module("") as uncached, \
             python_module() as unrelated:
         for module, path in ((first, "/local"), (second, "/elsewhere"), (uncached, "/local")):
@@ -244,7 +269,7 @@ def test_several_processes_are_each_reported(tmp_path):
 def test_server_option_needs_a_token_with_the_scope():
     tokens = {scope: f"{scope}-token-0123456789" for scope in ("read", "metrics", "admin")}
     lines = ";".join(f"{token} scopes={scope}" for scope, token in tokens.items())
-    with Server("tokens_env: TOKENS", before=make_tree, environment={"TOKENS": lines}) as server:
+    with Server("tokens_env: TOKENS", before=make_tree, cache=MEMORY, environment={"TOKENS": lines}) as server:
         def remote(scope: str) -> dict:
             return {"RAGFS_SERVER": server.url, "RAGFS_TOKEN": tokens[scope], "XDG_RUNTIME_DIR": ""}
 
