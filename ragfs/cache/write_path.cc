@@ -71,7 +71,8 @@ class WritePath::Write {
     }
   }
 
-  // For invalidations that can only be determined under the lock. nullptr if none are needed.
+  // Returns the plan, for invalidations that the caller can determine only under the lock. Returns nullptr if locking
+  // failed, if the whole backend is invalidated anyway, or in a child of fork().
   MutationPlan* locked_plan() { return mutation_ && locked_ && !whole_backend_ ? &mutation_->plan() : nullptr; }
 
   // `call_backend` returns a result, or a vector with one result per change.
@@ -415,10 +416,11 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
   // With `write_admission: read_before`, `filled` approximates the set of keys that this process has read.
   const FilledKeys* const filled = mount_.filled_keys();
-  const bool admitted =
+  const bool worth_storing =
       filled == nullptr || policy.preferred ||
       filled->may_contain(keys_.key_hash(ObjectKind::file, target.at.backend->identity_hash, target.at.path));
-  const bool allowed = mount_.serves(target.path) && policy.may_fill && admitted && data.size() <= policy.max_bytes;
+  const bool allowed =
+      mount_.serves(target.path) && policy.may_fill && worth_storing && data.size() <= policy.max_bytes;
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();
   if (!allowed || !complete || !written.meta.cacheable) return std::nullopt;
@@ -433,7 +435,8 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 void WritePath::invalidate_aliases(const Context& ctx, PathView path) {
   if (epochs_.in_child()) return;
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
-  // The resolved parent contains the change only if the link is in the parent's path and not in the last component.
+  // For /link/file, the change is in the directory that /link points to. If the last component is a symlink, or the
+  // parent contains none (a hard link), the change may be anywhere.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
   recorder_.record_subtree(MountPath(mount_, known ? parent->view() : PathView()).at);
 }

@@ -54,7 +54,8 @@ class WritePath {
   Result<void> invalidate(const Context& ctx, PathView path);
 
  private:
-  // A path that a backend call changes.
+  // A path that a backend call changes. A MountPath has two forms: `path` is relative to the mount, for the backend;
+  // `at.path` is relative to the identity's root, for keys, records and locks.
   struct Change {
     const MountPath* target;
     std::optional<std::string_view> content = {};  // of a whole-file write

@@ -22,7 +22,7 @@
 
 namespace ragfs {
 
-// A hidden, empty, sealed file in the root marks the storage as encrypted. Upstream RAGFS uses this guard file too.
+// A hidden, sealed file in the root marks the storage as encrypted (see KeyRecord). Upstream uses this guard file too.
 inline constexpr std::string_view kStorageGuardName = "backend_meta.json";
 
 // Selects the account whose key encrypts a file.

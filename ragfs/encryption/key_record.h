@@ -1,7 +1,9 @@
-// KeyRecord: lists the root keys that have encrypted files of one storage, so that none of them can be left out.
+// KeyRecord: records which root keys were used to encrypt ("seal") a backend's files, so that mounting fails if the
+// KeyRing lacks one of them.
 //
-// The guard file stays encrypted with the storage's first root key. Its plaintext has one line with the ID of each
-// later key. A key is recorded before it encrypts anything.
+// The list is kept in the guard file, /backend_meta.json, which marks the backend as encrypted. That file stays sealed
+// with the first root key. Its plaintext has one line with the ID of each later key. A key is recorded before it
+// encrypts anything.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -21,7 +23,7 @@ class KeyRecord {
   KeyRecord(FileSystem& storage, const KeyRing& keys, PathView guard) : storage_(storage), keys_(keys), guard_(guard) {}
 
   // Checks that the ring has every key that `sealed_guard`, the stored guard file, names.
-  // Errors: config, with a message about "its files".
+  // Errors: config. The message does not name the storage; the caller adds that.
   Result<void> check(std::string_view sealed_guard);
   // Returns the root key for new files, after recording it if necessary. Creates a missing guard file.
   // Errors: those of the storage; would_block if other processes keep changing the guard file.
