@@ -13,6 +13,23 @@ namespace host = std::filesystem;
 class LocalLinks : public LocalTestTree {};
 class CaseA13LocalEscapes : public LocalTestTree {};
 
+TEST_F(LocalLinks, WriteThroughALinkReachesATargetThatIsReplacedMeanwhile) {
+  for (const std::string target : {"file", "literal (deleted)"}) {
+    const std::string path = "/" + target;
+    for (const bool replaced : {false, true}) {
+      ASSERT_EQ(kind(fs->write(ctx, P(path), "old", 0, WriteFlag::create)), "ok");
+      ASSERT_EQ(kind(fs->write(ctx, P("/next"), "other", 0, WriteFlag::create)), "ok");
+      host::create_symlink(target, root / "link");
+      if (replaced)
+        files.add(FaultyFiles::Fault("readlinkat").run([&] { host::rename(root / "next", root / target); }));
+      ASSERT_EQ(kind(fs->write(ctx, P("/link"), "new", 0, WriteFlag::create)), "ok");
+      EXPECT_EQ(host::exists(root / "next"), !replaced);
+      EXPECT_EQ(fs->read(ctx, P(path), 0, 0)->str(), "new") << target;
+      host::remove(root / "link");
+    }
+  }
+}
+
 TEST_F(LocalLinks, SymlinkSetsAliasedFlagOnSuccessAndFailure) {
   host::create_directory(root / "real");
   host::create_symlink("real", root / "link");

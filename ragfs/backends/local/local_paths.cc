@@ -86,6 +86,15 @@ int LocalPaths::host_path_of(int fd, std::string& name) const {
   if (size < 0 && size != -ENOENT) return static_cast<int>(size);
   if (size <= 0 || size >= static_cast<ssize_t>(sizeof(target)) || target[0] != '/') return -EXDEV;
   name.assign(target, static_cast<size_t>(size));
+  // The kernel appends this suffix if the file was replaced or removed after it was opened (proc(5)).
+  constexpr std::string_view kDeleted = " (deleted)";
+  if (!name.ends_with(kDeleted)) return 0;
+  struct stat opened = {};
+  struct stat named = {};
+  if (const int result = stat_fd(*files_, fd, opened); result < 0) return result;
+  const int found = files_->fstatat(AT_FDCWD, name.c_str(), &named, AT_SYMLINK_NOFOLLOW);
+  const bool is_its_name = found == 0 && named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+  if (!is_its_name) name.resize(name.size() - kDeleted.size());
   return 0;
 }
 
