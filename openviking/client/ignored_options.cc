@@ -26,7 +26,8 @@ void warn_unless_used(const Json& section, std::string_view prefix, const Option
   }
 }
 
-// The mount() parameters that one type of backend reads, grouped by their expected JSON type.
+// The mount() parameters that one type of backend reads, grouped by their expected JSON type. These lists repeat what
+// mount_parameters.cc reads, and must be changed together with it.
 struct BackendOptions {
   OptionNames strings;
   OptionNames booleans;
@@ -44,6 +45,7 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
     return {.strings = {"backend"}};
   }
   if (type == "sqlfs") {
+    // SQLite is the default. The other backends are database servers.
     if (sqlite || !backend.is_string() || !is_set("backend")) {
       return {.strings = {"backend", "db_path"}, .integers = {"busy_timeout_ms"}};
     }
@@ -74,6 +76,9 @@ std::vector<std::string> ignored_client_options(const Json& config) {
   warn_unless_used(section("log"), "log.", {"level", "output"}, none, warnings);
   warn_unless_used(section("encryption"), "encryption.", {"root_key", "provider_type"}, none, warnings);
 
+  // Which keys of `cache` are used depends on two switches. `enabled` turns on the caching of files. `runtime_enabled`
+  // makes the provider available for locks and queues, even if files are not cached. The provider's parameters are
+  // under its name.
   const Json cache = section("cache");
   const bool enabled = cache.value("enabled", Json()) == true;
   const Json provider = cache.value("provider", Json());
@@ -84,7 +89,8 @@ std::vector<std::string> ignored_client_options(const Json& config) {
     if (provider.is_null() || provider == "redis") used.emplace_back("redis");
     if (provider == "dynamic") used.emplace_back("dynamic");
   }
-  // Whether these two take effect depends on RAGFS_CONFIG; parse_options() checks them.
+  // These two may take effect even without `enabled`, because the YAML file that the environment variable RAGFS_CONFIG
+  // names can turn the cache on. warn_about_cache() in options.cc warns about them after that file has been read.
   used.insert(used.end(), {"max_file_size_bytes", "bypass_prefixes"});
   warn_unless_used(cache, "cache.", used, {{"provider", "redis"}, {"traversal_mode", "backend"}}, warnings);
 
