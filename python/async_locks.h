@@ -1,9 +1,17 @@
 // AsyncLocks: lets asyncio code await path locks of a LeaseManager.
 //
-// A LeaseStore shares the locks with other processes, through lock files or Redis. Without one, a free lock is granted
-// immediately. All other requests are queued. One thread per client retries them periodically, and whenever this
-// process releases a lock. Waiting therefore occupies no thread of the caller's executor, which the release may need.
+// LeaseManager::acquire() blocks its thread. If waiters called it in an asyncio thread pool, they could occupy every
+// thread and leave none to run the release. This class queues the waiters instead, and each gets a future.
+//
+// One retry thread per client calls LeaseManager::try_acquire() for the queued requests. It does so periodically, when
+// a request is queued, and when this process releases a lock. It passes each result to the waiter's event loop.
 // A lock that is granted after its waiter was cancelled is released.
+//
+// The first attempt depends on whether the manager has a LeaseStore (lock files or Redis, to exclude other processes):
+// - Without a store, acquire() makes the first attempt itself. It queues the request only if it has to wait.
+// - With a store, an attempt does I/O, which would block the event loop. acquire() therefore queues every request.
+//
+// ragfs/locks/leases/lease_manager.h defines leases and their owners.
 // Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
@@ -32,7 +40,8 @@ class AsyncLocks {
   // True in a child of fork(). No other method, not even the destructor, may be called then.
   bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
-  // Returns an asyncio future of the running event loop. Its result is an owned lease dict (lease_dict() in convert.h).
+  // Returns an asyncio future of the running event loop. Its result is the new lease as a dict, including the
+  // ownership_ref that is needed to release it (lease_dict() in convert.h).
   // `timeout_ms`, `owner_lease` and the future's errors are those of LeaseManager::acquire(). The future also fails,
   // with would_block, if kMaxWaiters requests are queued.
   // Errors: RuntimeError `no running event loop`.
@@ -44,14 +53,16 @@ class AsyncLocks {
  private:
   struct Waiter {
     std::vector<LockRequest> requests;
-    std::string owner_lease;  // the lease whose owner the new lease joins; "" = a new owner
+    std::string owner_lease;  // an existing lease whose owner also owns the new one; "" = a new owner
     int64_t timeout_ms = 0;
     Deadline deadline;
     PyObject* loop = nullptr;    // owned; accessed only with the GIL
     PyObject* future = nullptr;  // owned; accessed only with the GIL
   };
 
+  // Starts the retry thread unless it is running.
   void start(const std::shared_ptr<BoundClient>& client);
+  // The body of the retry thread.
   void run();
   // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
   Deadline try_all();

@@ -26,17 +26,25 @@
 
 namespace ragfs {
 
-// The properties of a backend that determine its writer lock (cache/recovery/identity_lock.h). The lock also conflicts
-// with locks on the `enclosing` identities, because those contain the same files. It consists of fcntl locks on
-// directories: those in `directories`, and some that are common to all backends.
+// The properties of a backend that determine its writer lock (cache/recovery/identity_lock.h).
+//
+// A writer lock is exclusive or shared. An exclusive lock keeps other RAGFS processes from writing the backend, so hits
+// need no revalidation. Several processes can hold a shared lock and write at the same time.
+// A lock on an `enclosing` identity conflicts like a lock on the backend itself, because both cover the same files.
+//
+// There are no lock files. The lock is set with fcntl() on `directories`, on "/" and on the state directory, if any.
+// The last two also serve backends that have no local directory, such as S3.
+// An identity hash is hash64() of a backend identity.
 struct BackendUse {
   std::string identity;                         // empty if the backend has none
   std::vector<uint64_t> enclosing;              // identity hashes of its parent directories or shorter S3 prefixes
   std::map<uint64_t, std::string> directories;  // local directories to lock, by identity hash
-  std::optional<uint64_t> storage_hash;         // see IdentityUse::storage_hash
-  bool process_local = false;                   // no other process can reach it
-  bool cached = false;                          // its mount wants the cache
-  bool changes_outside = false;                 // `revalidate_ms` is set: external writers are expected
+  // Set only for S3: the hash of the endpoint, bucket and prefix. The lock uses it instead of the identity hash.
+  // Mounts of one prefix with different key encodings have different identities, but must use the same lock.
+  std::optional<uint64_t> storage_hash;
+  bool process_local = false;    // no other process can reach it
+  bool cached = false;           // its mount wants the cache
+  bool changes_outside = false;  // its mount sets `revalidate_ms`: external writers are expected
 };
 
 class ProcessCache {
@@ -65,9 +73,11 @@ class ProcessCache {
   // - `cached` is false, or the cache is off: not enabled. No lock is taken here; the first mutation takes one.
   // - The backend is `process_local` or has no identity: enabled, and no lock is needed.
   // - Another process holds the lock exclusively: not enabled, and `lock_conflict` is set. The mount is read-only.
-  //   During open(), this also turns off the cache of all other mounts, which then get the same `lock_conflict`.
+  //   If the first client's join() finds the conflict, the whole cache is turned off. Other mounts that want the cache
+  //   then get the same `lock_conflict`.
   // - `changes_outside` is set: enabled, with a shared lock. The mount revalidates entries by age.
-  // - Only a shared lock is granted (see RecoveryManager::lock_backend()): enabled and `shared`.
+  // - Only a shared lock is granted: enabled, and BackendAccess::shared is set. This happens if `cache.shared` is set,
+  //   if another process holds a shared lock, or if other writers might not see the lock (`lock_problem`).
   // - Otherwise: enabled, with the exclusive lock. Hits need no backend call.
   // Errors: transient errors of IdentityLocks::acquire().
   Result<BackendAccess> acquire(const BackendUse& backend);

@@ -1,6 +1,12 @@
-// WriterLocks: decides which writer lock (identity_lock.h) this process needs to cache or modify a backend. Serving
-// hits without asking the backend needs the exclusive lock; any other writer needs a shared one. A LockedTree holds the
-// identities of the backend to lock and of the directories that enclose it.
+// WriterLocks: takes the writer locks that this process needs to cache or modify its backends.
+//
+// A cache does not learn of writes by other processes. A writer lock therefore has two kinds:
+// - exclusive: no other process can lock the backend. It is needed to serve hits without asking the backend.
+// - shared: several processes can hold it at once. A process without the exclusive lock needs it to modify the backend.
+//
+// IdentityLocks (identity_lock.h) implements the locks. This class adds the fallback from exclusive to shared, and it
+// reports a conflict as read_only. The argument `tree` names the backend to lock. It also names the trees that enclose
+// the backend, so that locks on nested backends conflict.
 //
 // Thread-safety: not thread-safe, except for lock_in_child() and close_in_child().
 #pragma once
@@ -14,16 +20,15 @@ namespace ragfs {
 
 class WriterLocks {
  public:
-  // A writer lock consists of fcntl locks on directories. Besides the backend's local directories, if it has any, two
-  // more are locked: `lock_dir`, which is common to the whole machine ("" for none), and `state_dir`. `state_dir` must
-  // outlive this object.
+  // A writer lock is a set of fcntl locks on directories. A local backend is locked on its own directory and on the
+  // enclosing ones. Every backend is also locked on `lock_dir` and `state_dir`, because some, such as S3, have no local
+  // directory. `lock_dir` is common to the whole machine ("" for none). `state_dir` must outlive this object.
   WriterLocks(std::string lock_dir, const StateDir& state_dir);
 
-  // Locks a backend that will be cached. The caller must check the kind that was granted, because:
-  // - If another process holds a shared lock, this method falls back from exclusive to shared.
-  // - If other writers might not see the lock, as on a network file system, IdentityLocks::acquire() grants only a
-  //   shared lock and gives the reason in GrantedLock::problem.
-  // - If this object has already locked `tree`, acquire() returns that lock unchanged.
+  // Locks a backend that will be cached. The granted kind can differ from `preferred`, so the caller must check it:
+  // - It is shared if another process holds a shared lock.
+  // - It is shared if other writers might not see the lock, as on a network file system. GrantedLock::problem says why.
+  // - If this object has already locked `tree`, that lock is returned unchanged.
   // Errors: read_only if another process holds the exclusive lock (the message names it); other errors of
   // IdentityLocks::acquire().
   Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);

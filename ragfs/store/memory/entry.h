@@ -1,14 +1,20 @@
 // Entry: one object in the memory tier. A cell (one SlabHeap allocation) holds this header, the value and the key.
 //
-// An entry is a BytesOwner, so a hit returns a Bytes that pins it without a copy. The index, each Bytes and each
-// operation in progress hold one reference. Dropping the last reference frees the cell.
+// The hash of the key assigns an entry to one shard of the tier (memory_shard.h). While the entry is cached, it is in
+// that shard's index (a hash table) and in one of its three eviction queues (s3_fifo.h):
+// - The small queue holds new entries.
+// - The main queue holds entries that are kept longer, for example because they were hit repeatedly.
+// - The probation queue holds prefetched entries.
+//
+// An entry inherits a reference count from BytesOwner, so a hit returns a Bytes that pins it without a copy. The index,
+// each Bytes and each operation in progress hold one reference. Dropping the last reference frees the cell.
 //
 // Cells are never unmapped and never change size class, so the reference count stays at a fixed address. A lock-free
 // reader may therefore call try_add_ref() on a stale pointer and validate it afterwards (see entry_table.h). For the
 // same reason no constructor runs: a zeroed cell is a valid free entry.
 //
-// Thread-safety: key, value and expiry are immutable after publication. The shard's lock protects the links. Frequency
-// and state are atomic.
+// Thread-safety: key, value and expiry are immutable once the entry is in the index. The shard's lock protects the
+// queue links. Frequency and state are atomic.
 #pragma once
 
 #include <atomic>
@@ -39,8 +45,8 @@ class Entry final : public EntryLinks, public BytesOwner {
   static constexpr uint8_t kIndexed = 1;     // in the index
   static constexpr uint8_t kInMain = 2;      // in the main queue instead of the small one
   static constexpr uint8_t kPreferred = 4;   // evicted later than other entries
-  static constexpr uint8_t kDetached = 8;    // removed from the index while readers held it
-  static constexpr uint8_t kProbation = 16;  // in the queue of prefetched entries; see s3_fifo.h
+  static constexpr uint8_t kDetached = 8;    // removed while readers held it; counts in SlabHeap::detached_bytes()
+  static constexpr uint8_t kProbation = 16;  // in the probation queue
 
   Entry() = delete;
 
@@ -48,7 +54,8 @@ class Entry final : public EntryLinks, public BytesOwner {
   size_t bytes() const noexcept;
 
   // Initializes a free cell except for the value bytes, and returns it with one reference for the caller. `expires_ms`
-  // is relative to the tier's start and below 2^40; 0 = never.
+  // is relative to the tier's start and below 2^40; 0 = never. `release` frees the cell when the last reference is
+  // dropped.
   static Entry* initialize(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
                            uint64_t expires_ms, Release release) noexcept;
 
