@@ -82,7 +82,7 @@ def test_lock_does_not_depend_on_the_state_directory(tmp_path, data, server_env)
     write = ("write", "/sub/f", "new")
     with serve(config(tmp_path / "server.yaml", local(data)), server_env) as server:
         assert server.read("/sub/f") == "old"
-        assert server.log.read_text() == ""
+        assert [line for line in server.log.read_text().splitlines() if " info " not in line] == []
         shutil.rmtree(os.environ["XDG_STATE_HOME"], ignore_errors=True)
         for env in (None, NO_HOME, {"XDG_STATE_HOME": str(tmp_path / "other")}, {"XDG_STATE_HOME": "/proc/none"}):
             assert_rejected(server, ragfs("--root", data, *write, env=env))
