@@ -170,6 +170,7 @@ struct TreeOptions {
   std::optional<uint64_t> node_limit;   // maximum number of entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
   UnreadableSink on_unreadable;         // if empty, an unreadable directory ends the walk with permission_denied
+  size_t max_try_entries = SIZE_MAX;    // try_tree() gives up if the directories to walk have more entries in total
 };
 
 struct TreeEntry {
@@ -339,6 +340,8 @@ class FileSystem {
   // Returns the direct children of a directory, in unspecified order.
   // Errors: not_found, not_a_directory.
   virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
+  // Non-blocking read_dir(); see try_read(). Also returns nullopt if the directory has more than `max_entries` entries.
+  virtual std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
   // Like read_dir(), but bypasses the cache and includes internal names such as lock files.
   virtual Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path);
   // Returns the attributes of a file or directory, following symlinks.

@@ -41,6 +41,9 @@ class CachedFileSystem final : public FileSystem {
     return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return reads_.stat(ctx, path); }
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
+    return reads_.try_read_dir(ctx, path, max_entries);
+  }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return reads_.try_stat(ctx, path); }
   Result<bool> exists(const Context& ctx, PathView path) override { return reads_.exists(ctx, path); }
 

@@ -176,6 +176,19 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
   return **listing;
 }
 
+std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+  if (ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
+  const std::optional<CacheHit> hit = try_find(MountPath(mount_, path), ObjectKind::listing);
+  if (!hit) return std::nullopt;
+  const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
+  if (!view || view->size() > max_entries) return std::nullopt;
+  mount_.track_read(path, ObjectKind::listing);
+  count_listing_hit(path);
+  std::vector<FileInfo> entries = view->entries();
+  if (read_ahead_ != nullptr) read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries));
+  return entries;
+}
+
 Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   if (ctx.bypass_cache) {

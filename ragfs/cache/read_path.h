@@ -34,6 +34,7 @@ class ReadPath {
   Result<FileContent> read_file(const Context& ctx, PathView path);
   std::optional<Bytes> try_read(const Context& ctx, PathView path);
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead);
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
   Result<FileInfo> stat(const Context& ctx, PathView path);
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
   Result<bool> exists(const Context& ctx, PathView path);

@@ -22,7 +22,7 @@ class PinnedTree {
   PinnedTree(MountState& mount, ReadPath& reads, const TreeOptions& options)
       : mount_(mount), reads_(reads), options_(options) {}
 
-  // False if a listing is not in memory or needs revalidation.
+  // False if a listing is not in memory or needs revalidation, or if the tree is too large.
   bool pin(PathView root) {
     std::vector<Level> levels;
     if (!enter(levels, Path(root))) return false;
@@ -96,6 +96,8 @@ class PinnedTree {
     if (!hit) return false;
     const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
     if (!view) return false;
+    entries_ += view->size();
+    if (entries_ > options_.max_try_entries) return false;
     levels.push_back({listings_.size(), 0});
     listings_.push_back({std::move(dir), std::move(hit->object), *view});
     return true;
@@ -105,6 +107,7 @@ class PinnedTree {
   ReadPath& reads_;
   const TreeOptions& options_;
   std::vector<Listing> listings_;  // in depth-first order
+  size_t entries_ = 0;             // in all of listings_
 };
 
 }  // namespace

@@ -48,7 +48,9 @@ bool Verifier::is_sample_due() const {
 }
 
 // For a non-blocking hit, which cannot read the backend. If a sample is due, the next sample_hit() takes it.
+// Until then all such hits are deferred, because the caller may try again without blocking on another thread.
 bool Verifier::defer_sample() {
+  if (sample_deferred_.load()) return true;
   if (!is_sample_due()) return false;
   sample_deferred_.store(true);
   return true;

@@ -210,13 +210,15 @@ Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path,
   return keys_->seal(account_of(path), content, *key);
 }
 
-Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored) const {
+Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored,
+                                          bool may_block) const {
   // The file is empty or predates encryption. Upstream RAGFS also returns such files unchanged.
   if (!is_sealed(stored.view())) return stored;
   // The file may have been written through another mount, or by upstream RAGFS with the caller's account.
   const std::array<std::string_view, 4> accounts = {account_of(path), kSystemAccount, first_component(path),
                                                     ctx.account};
-  Result<Bytes> content = keys_->open(accounts, stored.view());
+  Result<Bytes> content =
+      may_block ? keys_->open(accounts, stored.view()) : keys_->try_open(accounts, stored.view(), nullptr);
   if (!content) content.error().message = fmt::format("{}: {}", path.text(), content.error().message);
   return content;
 }
@@ -286,7 +288,7 @@ std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView 
   const std::optional<Bytes> stored = inner_->try_read(ctx, path);
   if (is_internal_name(path.name())) return stored;
   if (!stored || stored->size() > kMaxTryReadBytes) return std::nullopt;
-  Result<Bytes> content = unseal(ctx, path, *stored);
+  Result<Bytes> content = unseal(ctx, path, *stored, /*may_block=*/false);
   if (!content) return std::nullopt;  // read() reports the error
   return std::move(*content);
 }
@@ -376,6 +378,13 @@ FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path
 
 FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
   auto entries = inner_->read_dir(ctx, path);
+  if (entries) to_plaintext_listing(path, *entries);
+  return entries;
+}
+
+std::optional<std::vector<FileInfo>> EncryptedFileSystem::try_read_dir(const Context& ctx, PathView path,
+                                                                       size_t max_entries) {
+  auto entries = inner_->try_read_dir(ctx, path, max_entries);
   if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }

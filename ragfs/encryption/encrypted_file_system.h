@@ -58,6 +58,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
@@ -98,7 +99,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   // Whether both files are encrypted, with the same key. Files with an internal name are not encrypted.
   bool uses_same_key(PathView a, PathView b) const;
   Result<std::string> seal(const Context& ctx, PathView path, std::string_view content);
-  Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored) const;
+  // `may_block`: read the key file again if no key matches.
+  Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored, bool may_block = true) const;
   // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
   // file unchanged. Errors: would_block after too many attempts.
   Result<bool> read_modify_write(const Context& ctx, PathView path, const Transform& transform);

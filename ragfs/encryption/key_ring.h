@@ -60,6 +60,8 @@ class KeyRing {
   // Errors: those of Sealer::open() for the last key that was tried.
   Result<Bytes> open(std::span<const std::string_view> accounts, std::string_view sealed,
                      RootKeyId* root = nullptr) const;
+  // Like open(), but never reads the file.
+  Result<Bytes> try_open(std::span<const std::string_view> accounts, std::string_view sealed, RootKeyId* root) const;
 
  private:
   struct Key {
@@ -74,7 +76,6 @@ class KeyRing {
 
   static Result<KeyList> parse_roots(std::string_view text);
   Result<KeyList> keys_of(std::string_view account) const;
-  Result<Bytes> try_open(std::span<const std::string_view> accounts, std::string_view sealed, RootKeyId* root) const;
   // Calls reload(), and logs a failure unless the previous call failed too.
   void follow_file() const;
 

@@ -36,6 +36,9 @@ class AgfsView final : public FileSystemWrapper {
 
   // Not forwarded: the inner file system does not know the directories that lead to mounts.
   Result<bool> exists(const Context& ctx, PathView path) override { return FileSystem::exists(ctx, path); }
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
+    return FileSystem::try_read_dir(ctx, path, max_entries);
+  }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
     return FileSystem::try_tree(ctx, path, options, sink);
   }

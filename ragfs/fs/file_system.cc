@@ -142,6 +142,11 @@ bool FileSystem::try_tree(const Context& /*ctx*/, PathView /*path*/, const TreeO
   return false;
 }
 
+std::optional<std::vector<FileInfo>> FileSystem::try_read_dir(const Context& /*ctx*/, PathView /*path*/,
+                                                              size_t /*max_entries*/) {
+  return std::nullopt;
+}
+
 std::optional<FileInfo> FileSystem::try_stat(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
 
 std::optional<Bytes> FileSystem::try_read(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }

@@ -60,6 +60,9 @@ class FileSystemWrapper : public FileSystem {
     return inner_->read_internal_dir(ctx, path);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return inner_->stat(ctx, path); }
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
+    return inner_->try_read_dir(ctx, path, max_entries);
+  }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return inner_->try_stat(ctx, path); }
   Result<bool> exists(const Context& ctx, PathView path) override { return inner_->exists(ctx, path); }
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {

@@ -72,6 +72,9 @@ class CallRecorder final : public FileSystem {
   Result<FileInfo> stat(const Context& ctx, PathView path) override {
     return record<Result<FileInfo>>("stat", ctx, path);
   }
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
+    return record<std::optional<std::vector<FileInfo>>>("try_read_dir", ctx, path, max_entries);
+  }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return record<std::optional<FileInfo>>("try_stat", ctx, path);
   }
@@ -187,6 +190,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.read_dir(ctx, from);
     (void)fs.read_internal_dir(ctx, from);
     (void)fs.stat(ctx, from);
+    (void)fs.try_read_dir(ctx, from, 7U);
     (void)fs.try_stat(ctx, from);
     (void)fs.exists(ctx, from);
     (void)fs.read_many(ctx, paths);

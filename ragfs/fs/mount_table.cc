@@ -229,6 +229,15 @@ FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path) {
       path, [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove_all(ctx, p), path, p); });
 }
 
+std::optional<std::vector<FileInfo>> MountTable::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+  const auto table = table_.pin();
+  const Mount* const found = table->find(path);
+  if (found == nullptr) return std::nullopt;
+  auto entries = found->file_system->try_read_dir(ctx, path.relative_to(found->path), max_entries);
+  if (entries) drop_internal_and_sort(*entries);
+  return entries;
+}
+
 std::optional<FileInfo> MountTable::try_stat(const Context& ctx, PathView path) {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);

@@ -87,6 +87,11 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
 }
 
 // Non-blocking calls are counted but not timed. They only succeed on cache hits, which would skew the latencies.
+std::optional<std::vector<FileInfo>> StatsFileSystem::try_read_dir(const Context& ctx, PathView path,
+                                                                   size_t max_entries) {
+  return measure_attempt(Operation::read_dir, [&] { return inner_->try_read_dir(ctx, path, max_entries); });
+}
+
 std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
   return measure_attempt(Operation::stat, [&] { return inner_->try_stat(ctx, path); });
 }

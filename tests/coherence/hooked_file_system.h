@@ -162,6 +162,9 @@ class HookedFileSystem final : public FileSystemWrapper {
     return FileSystem::copy_many(ctx, items);
   }
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return FileSystem::try_read(ctx, path); }
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
+    return FileSystem::try_read_dir(ctx, path, max_entries);
+  }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return FileSystem::try_stat(ctx, path);
   }
