@@ -31,6 +31,10 @@ struct BoundClient {
   std::shared_ptr<AsyncLocks> async_locks;
 };
 
+// read(), stat(), ls() and tree_directory() each have a variant for event loops, named _try_read() and so on. It
+// returns None instead of blocking or of handling many entries. The package ragfs_asyncio calls it.
+enum class Blocking : uint8_t { allowed, never };
+
 using ClientClass = py::class_<BoundClient, std::shared_ptr<BoundClient>>;
 
 void bind_files(ClientClass& type);      // read, write, grep, ...

@@ -20,6 +20,7 @@ uint64_t non_negative(py::handle object, const char* argument) {
   return static_cast<uint64_t>(std::max<int64_t>(number_of(object, argument), 0));
 }
 
+template <Blocking kBlocking>
 py::object read(BoundClient& self, py::handle path, py::handle offset, py::handle size, py::handle stream,
                 py::handle ctx) {
   const std::string_view text = text_of(path, "path");
@@ -29,15 +30,18 @@ py::object read(BoundClient& self, py::handle path, py::handle offset, py::handl
   const Context context = context_of(ctx);
   // A memory hit keeps the GIL: it finishes before another thread could take it.
   if (const auto hit = self.client->reader().try_read(context, text, start, length)) return bytes_object(hit->view());
+  if (kBlocking == Blocking::never) return py::none();
   return bytes_object(
       value_or_throw(without_gil([&] { return self.client->reader().read(context, text, start, length); })).view());
 }
 
+template <Blocking kBlocking>
 py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
   const auto cached = self.client->reader().try_stat(context, text);
   if (cached) return file_dict(*cached);
+  if (kBlocking == Blocking::never) return py::none();
   return file_dict(value_or_throw(without_gil([&] { return self.client->reader().stat(context, text); })));
 }
 
@@ -245,9 +249,14 @@ void bind_moves(ClientClass& type) {
 
 void bind_files(ClientClass& type) {
   const py::none none;
-  type.def("_read", read, arg("path"), arg("offset") = 0, arg("size") = -1, arg("stream") = false, arg("ctx") = none);
+  for (const auto& [name, function] :
+       {std::pair("_read", &read<Blocking::allowed>), std::pair("_try_read", &read<Blocking::never>)}) {
+    type.def(name, function, arg("path"), arg("offset") = 0, arg("size") = -1, arg("stream") = false,
+             arg("ctx") = none);
+  }
   bind_direct_read(type);  // defines read() and cat(), which fall back to _read
-  type.def("stat", stat, arg("path"), arg("ctx") = none);
+  type.def("stat", &stat<Blocking::allowed>, arg("path"), arg("ctx") = none);
+  type.def("_try_stat", &stat<Blocking::never>, arg("path"), arg("ctx") = none);
   type.def("glob_directory", glob, arg("path"), arg("pattern"), arg("show_hidden") = false, arg("page_size") = none,
            arg("level_limit") = none, arg("continuation_token") = none, arg("ctx") = none);
   type.def("grep", grep, arg("path"), arg("pattern"), arg("recursive") = false, arg("case_insensitive") = false,

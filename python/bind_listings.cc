@@ -3,12 +3,15 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "python/bind.h"
 #include "python/skipped.h"
 
 namespace ragfs::python {
 namespace {
+
+constexpr size_t kMaxInlineEntries = 1024;  // bounds the time for which a listing or tree occupies an event loop
 
 openviking::SortBy sort_by_of(py::handle sort_by) {
   const auto text = optional_text(sort_by, "sort_by");
@@ -36,6 +39,7 @@ uint64_t offset_of(py::handle offset) {
   return static_cast<uint64_t>(number);
 }
 
+template <Blocking kBlocking>
 py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle offset, py::handle limit,
                 py::handle sort_by, py::handle sort_order) {
   const std::string_view text = text_of(path, "path");
@@ -49,7 +53,11 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   }
   options.sort_by = sort_by_of(sort_by);
   options.descending = descending_of(sort_order, options.sort_by);
-  const auto entries = value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
+  auto cached = self.client->reader().try_list(context, text, options, kMaxInlineEntries);
+  if (!cached && kBlocking == Blocking::never) return py::none();
+  const std::vector<FileInfo> entries =
+      cached ? *std::move(cached)
+             : value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
   const CollectorPause pause;  // the garbage collector would scan the new dicts repeatedly
   py::list out(entries.size());
   FileDicts dicts;
@@ -150,6 +158,7 @@ std::optional<py::list> try_tree(BoundClient& self, const Context& context, std:
   return list.take();
 }
 
+template <Blocking kBlocking>
 py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::handle node_limit,
                 py::handle level_limit, py::handle ctx, py::handle offset, py::handle sort_by, py::handle sort_order,
                 py::handle directories_only) {
@@ -163,7 +172,9 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.sort_by = sort_by_of(sort_by);
   query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
+  if (kBlocking == Blocking::never) query.options.max_try_entries = kMaxInlineEntries;
   if (auto cached = try_tree(self, context, text, query)) return *std::move(cached);
+  if (kBlocking == Blocking::never) return py::none();
   SkippedPaths skipped;
   query.options.on_unreadable = skipped.sink();
   const auto entries = value_or_throw(without_gil([&] { return self.client->reader().tree(context, text, query); }));
@@ -185,11 +196,17 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
 void bind_listings(ClientClass& type) {
   const py::none none;
   using py::arg;
-  type.def("ls", list, arg("path"), arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("limit") = none,
-           arg("sort_by") = none, arg("sort_order") = none);
-  type.def("tree_directory", tree, arg("path"), arg("show_hidden") = false, arg("node_limit") = none,
-           arg("level_limit") = none, arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("sort_by") = none,
-           arg("sort_order") = none, arg("directories_only") = false);
+  for (const auto& [name, function] :
+       {std::pair("ls", &list<Blocking::allowed>), std::pair("_try_ls", &list<Blocking::never>)}) {
+    type.def(name, function, arg("path"), arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("limit") = none,
+             arg("sort_by") = none, arg("sort_order") = none);
+  }
+  for (const auto& [name, function] : {std::pair("tree_directory", &tree<Blocking::allowed>),
+                                       std::pair("_try_tree_directory", &tree<Blocking::never>)}) {
+    type.def(name, function, arg("path"), arg("show_hidden") = false, arg("node_limit") = none,
+             arg("level_limit") = none, arg("ctx") = none, py::kw_only(), arg("offset") = 0, arg("sort_by") = none,
+             arg("sort_order") = none, arg("directories_only") = false);
+  }
 }
 
 }  // namespace ragfs::python

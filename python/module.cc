@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include <cerrno>
+#include <cstdlib>
 #include <fstream>
 #include <nlohmann/json.hpp>
 
@@ -36,6 +37,15 @@ nlohmann::json read_git_section(const std::string& path) {
   return config_of(section);
 }
 
+// Whether the environment asks for the adapter that makes OpenViking answer cache hits on its event loop.
+bool wants_inline_hits() {
+  const char* const variable = std::getenv("RAGFS_INLINE_HITS");
+  const std::string_view value = variable == nullptr ? "" : variable;
+  if (value.empty() || value == "0") return false;
+  if (value != "1") throw_error({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
+  return true;
+}
+
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
   const std::string path = optional_text(config_path, "config_path").value_or("");
   const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
@@ -52,6 +62,10 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_section));
   if (git_path && has_git)
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
+  // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
+  if (wants_inline_hits()) {
+    py::module_::import("ragfs_asyncio.openviking").attr("_install_on_request")(options.cache_enabled);
+  }
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(*bound->client);

@@ -79,6 +79,17 @@ void apply_offset_and_limit(std::vector<T>& entries, uint64_t offset, std::optio
   if (limit && *limit < entries.size()) entries.resize(*limit);
 }
 
+void apply_list_options(std::vector<FileInfo>& entries, const ListOptions& options, const ResolvedPath& location) {
+  // MountTable::read_dir() has already sorted the entries by ascending name, with directories first.
+  if (options.sort_by == SortBy::mtime || (options.sort_by == SortBy::name && options.descending)) {
+    std::ranges::stable_sort(entries, [&](const FileInfo& a, const FileInfo& b) {
+      return comes_before(a, b, options.sort_by, options.descending);
+    });
+  }
+  apply_offset_and_limit(entries, options.offset, options.limit);
+  for (FileInfo& info : entries) location.apply_upstream_mode(info);
+}
+
 std::unexpected<ClientError> list_error(const Error& error, const ResolvedPath& location) {
   return std::unexpected(to_client_error(error, location.plugin(), ClientOp::list));
 }
@@ -87,10 +98,16 @@ std::unexpected<ClientError> list_error(const Error& error, const ResolvedPath& 
 
 std::optional<Bytes> ClientReader::try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
   if (!instance_.is_caching()) return std::nullopt;
-  if (!PathResolver::is_plain(path)) return std::nullopt;
-  std::optional<Bytes> content = table_.try_read(ctx, PathView::from_normal(path));
+  std::optional<Bytes> content =
+      PathResolver::is_plain(path) ? table_.try_read(ctx, PathView::from_normal(path)) : try_read_resolved(ctx, path);
   if (content && (offset != 0 || size != 0)) content = std::move(*content).slice(offset, size == 0 ? SIZE_MAX : size);
   return content;
+}
+
+std::optional<Bytes> ClientReader::try_read_resolved(const Context& ctx, std::string_view path) {
+  ResolvedPath location;
+  if (!resolve_cached(path, ClientOp::read, location)) return std::nullopt;
+  return location.mount.file_system->try_read(ctx, location.in_mount());
 }
 
 std::optional<FileInfo> ClientReader::try_stat(const Context& ctx, std::string_view path) {
@@ -99,6 +116,15 @@ std::optional<FileInfo> ClientReader::try_stat(const Context& ctx, std::string_v
   std::optional<FileInfo> info = location.mount.file_system->try_stat(ctx, location.in_mount());
   if (info) location.apply_upstream_mode(*info);
   return info;
+}
+
+std::optional<std::vector<FileInfo>> ClientReader::try_list(const Context& ctx, std::string_view path,
+                                                            const ListOptions& options, size_t max_entries) {
+  ResolvedPath location;
+  if (!resolve_cached(path, ClientOp::list, location)) return std::nullopt;
+  auto entries = table_.try_read_dir(ctx, location.path, max_entries);
+  if (entries) apply_list_options(*entries, options, location);
+  return entries;
 }
 
 bool ClientReader::try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink) {
@@ -149,14 +175,7 @@ ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::
     return std::unexpected(std::move(resolved.error()));
   auto entries = table_.read_dir(ctx, location.path);
   if (!entries) return list_error(entries.error(), location);
-  // MountTable::read_dir() has already sorted the entries by ascending name, with directories first.
-  if (options.sort_by == SortBy::mtime || (options.sort_by == SortBy::name && options.descending)) {
-    std::ranges::stable_sort(*entries, [&](const FileInfo& a, const FileInfo& b) {
-      return comes_before(a, b, options.sort_by, options.descending);
-    });
-  }
-  apply_offset_and_limit(*entries, options.offset, options.limit);
-  for (FileInfo& info : *entries) location.apply_upstream_mode(info);
+  apply_list_options(*entries, options, location);
   return std::move(*entries);
 }
 

@@ -40,6 +40,9 @@ class ClientReader {
   // If one returns nullopt or false, the caller must use the blocking method, which also reports any error.
   std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
+  // Also returns nullopt if the directory has more than `max_entries` entries, whatever options.limit is.
+  std::optional<std::vector<FileInfo>> try_list(const Context& ctx, std::string_view path, const ListOptions& options,
+                                                size_t max_entries);
   // Passes the entries of tree() to `sink`. If try_tree() returns false, `sink` was not called.
   bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
 
@@ -62,6 +65,8 @@ class ClientReader {
  private:
   // Fills in `location`. Returns false if caching is off, or if `path` is invalid or on a control backend.
   bool resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location);
+  // For a path that is not plain, such as one that ends with a non-ASCII character.
+  std::optional<Bytes> try_read_resolved(const Context& ctx, std::string_view path);
   // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
   template <typename T, typename Batch>
   std::vector<ClientResult<T>> run_batch(std::span<const std::string> paths, ClientOp op, const Batch& batch);

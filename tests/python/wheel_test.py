@@ -14,10 +14,11 @@ from support import JOBS, ROOT, build_lock, run
 from workers import OURS
 
 USE = """
-import sys, ragfs_python
+import asyncio, sys, ragfs_asyncio.openviking, ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "demo"})
 client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
 client.write("/local/notes/a.md", b"# A\\n")
+assert asyncio.run(ragfs_asyncio.AsyncClient(client).read("/local/notes/a.md")) == b"# A\\n"
 print(client.read("/local/notes/a.md"), ragfs_python.__file__)
 """
 # The symbol versions of Ubuntu 22.04, which is the baseline of manylinux_2_35.
@@ -53,6 +54,7 @@ def install_and_use(folder: Path, wheel: Path) -> None:
     assert printed.startswith("b'# A\\n' ") and str(folder / "venv") in printed, f"it printed {printed!r}"
     stubs = list(folder.glob("venv/lib/python3*/site-packages/ragfs_python-stubs/__init__.pyi"))
     assert len(stubs) == 1, "type stubs"
+    assert (stubs[0].parents[1] / "ragfs_asyncio" / "py.typed").exists()
     assert run([folder / "venv" / "bin" / "ragfs", "--root", folder / "files", "cat", "/notes/a.md"]) == "# A\n"
 
 

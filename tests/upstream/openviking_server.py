@@ -89,15 +89,17 @@ class Server(Api):
 
     `folder` is created for its ov.conf, log and home directory, and for its workspace unless `settings` names one.
     `settings` are the sections of ov.conf, which start() writes. `ragfs_config` is the text of a RAGFS_CONFIG file.
+    `variables` are added to the environment.
     """
 
-    def __init__(self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = ""):
+    def __init__(self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = "",
+                 **variables: str):
         self._resources = contextlib.ExitStack()
         super().__init__(self._resources.enter_context(reserved_port()))
         self.environment, self.folder = environment, folder
         self.process = None
         self._log = folder / "server.log"
-        self._variables = environment.variables(home=folder)
+        self._variables = {**environment.variables(home=folder), **variables}
         folder.mkdir(parents=True)
         self.settings = {**settings, "server": {"host": "127.0.0.1", "port": self.port, **settings.get("server", {})},
                          "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})}}

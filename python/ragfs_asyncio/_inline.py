@@ -1,0 +1,68 @@
+"""Answers reads from the memory cache on the event loop's thread, without starving other tasks or threads.
+
+Thread safety: each thread has its own state.
+"""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from ragfs_python import RAGFSBindingClient
+
+# The non-blocking variant of each method. It returns None unless the result is in this process's memory.
+_ATTEMPTS = {"read": "_try_read", "cat": "_try_read", "stat": "_try_stat", "ls": "_try_ls",
+             "tree_directory": "_try_tree_directory"}
+_BUDGET = 64  # small hits between two pauses
+# A large result counts as one more hit per this many bytes or entries.
+_UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}
+
+
+class _Pacer:
+    """Makes the tasks of one event loop pause after a number of hits.
+
+    The pause is a round trip to another thread. asyncio.sleep(0) would let other tasks run, but would release the GIL
+    only for a moment. A waiting thread that wakes too late to take it restarts the interval after which it requests it.
+    The pause does not use the default executor, where slow calls could delay it.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop):
+        self.loop = loop
+        self.budget = _BUDGET
+        self._executor = ThreadPoolExecutor(1, "ragfs-pause")  # its thread ends when this object is deleted
+        self._pause: asyncio.Future[None] | None = None
+
+    async def pause(self) -> None:
+        if self._pause is None or self._pause.done():
+            self._pause = self.loop.run_in_executor(self._executor, lambda: None)
+        await asyncio.wait([self._pause])  # cancelling this task does not cancel the shared future
+        self.budget = _BUDGET
+
+
+_thread_state = threading.local()
+
+
+def _pacer() -> _Pacer:
+    loop = asyncio.get_running_loop()
+    pacer = getattr(_thread_state, "pacer", None)
+    if pacer is None or pacer.loop is not loop:  # also in a child of fork(), which lacks the executor's thread
+        pacer = _thread_state.pacer = _Pacer(loop)
+    return pacer
+
+
+async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Returns the result of the method `name` of `client`, or None if the caller must call it on a thread."""
+    attempt = _ATTEMPTS.get(name)
+    if attempt is None or type(client) is not RAGFSBindingClient:  # a subclass or proxy may override the method
+        return None
+    pacer = _pacer()
+    if pacer.budget <= 0:
+        await pacer.pause()
+    try:
+        result = getattr(client, attempt)(*args, **kwargs)
+    except TypeError:  # the message would name the variant instead of the method
+        return None
+    if result is not None:
+        units = _UNITS_PER_HIT.get(type(result))
+        pacer.budget -= 1 + (len(result) // units if units else 0)
+    return result

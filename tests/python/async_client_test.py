@@ -1,0 +1,49 @@
+"""Tests the package ragfs_asyncio. The scenarios are in async_client_worker.py."""
+
+import json
+
+import pytest
+
+import upstream
+from support import installed_tool, run
+from workers import EMBEDDED, HERE, run_script, worker_env
+
+
+@pytest.mark.parametrize("scenario", ["plain", "encrypted", "fairness", "locks"])
+def test_async_client(scenario):
+    run_script("async_client_worker.py", scenario, config=EMBEDDED)
+
+
+def test_async_client_keeps_sampling_hits():
+    run_script("async_client_worker.py", "sampling", config=EMBEDDED + "      verify_sample: 50\n")
+
+
+ADAPTER = """
+import json, logging, sys
+import upstream
+upstream.stub_missing_imports()
+import openviking, ragfs_python
+from openviking.pyagfs import AsyncAGFSClient
+openviking.__version__, original, messages = sys.argv[1], AsyncAGFSClient.run, []
+logging.getLogger("openviking.ragfs_python").addFilter(lambda record: messages.append(record.getMessage()))
+try:
+    for _ in range(2):
+        ragfs_python.RAGFSBindingClient(config={"service_name": "t"}).close()
+except RuntimeError as error:
+    messages.append(str(error))
+print(json.dumps([AsyncAGFSClient.run is not original, messages]))
+"""
+
+
+@pytest.mark.integration
+def test_adapter_patches_only_a_known_version_on_request():
+    def start(value: str, version: str = "0.5.2", config: str = EMBEDDED) -> tuple[bool, list[str]]:
+        env = {**worker_env(config=config), "RAGFS_INLINE_HITS": value}
+        env["PYTHONPATH"] += f":{upstream.package()}"
+        return tuple(json.loads(run([installed_tool("venv/bin/python3"), "-c", ADAPTER, version], env=env, cwd=HERE)))
+
+    assert start("1") == (True, ["inline_hits=on openviking=0.5.2"])
+    assert start("") == (False, [])
+    for (patched, messages), text in [(start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
+                                      (start("1", config=""), "without a cache"), (start("yes"), "must be 0 or 1")]:
+        assert not patched and text in messages[0]

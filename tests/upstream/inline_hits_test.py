@@ -1,0 +1,66 @@
+"""The real openviking-server answers cache hits on its event loop if RAGFS_INLINE_HITS is 1."""
+
+import re
+
+import pytest
+
+from fake_models import FakeModels
+from openviking_environment import Environment, site_packages
+from openviking_server import Server
+from workers import EMBEDDED
+
+pytestmark = pytest.mark.full
+
+ROUNDS = 30
+FOLDER = "viking://resources/watched"
+# Records the name and the path of each call that the server sends to a thread.
+OBSERVER = """
+import asyncio, os
+to_thread = asyncio.to_thread
+
+def observed(function, /, *args, **kwargs):
+    if args and isinstance(args[0], str):
+        with open(os.environ["THREAD_CALLS"], "a") as file:
+            print(getattr(function, "__name__", ""), args[0], file=file)
+    return to_thread(function, *args, **kwargs)
+
+asyncio.to_thread = observed
+"""
+
+
+def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
+    environment = Environment(tmp_path / "venv")
+    environment.install()
+    (site_packages(environment.folder) / "observer.py").write_text(OBSERVER)
+    (site_packages(environment.folder) / "observer.pth").write_text("import observer\n")
+    calls, note = tmp_path / "calls", f"{FOLDER}/note.md"
+
+    def thread_calls() -> list[str]:
+        return [line for line in calls.read_text().splitlines() if "/resources/watched" in line]
+
+    with FakeModels() as models, Server(environment, tmp_path / "server", models.settings(), EMBEDDED,
+                                        RAGFS_INLINE_HITS="1", THREAD_CALLS=str(calls)) as server:
+        def check(content: str) -> None:
+            assert server.call("GET", "content/read", uri=note) == content
+            assert server.call("GET", "fs/stat", uri=note)["size"] == len(content)
+            assert "generated summary" in server.call("GET", "content/abstract", uri=FOLDER)
+            for route in ("fs/ls", "fs/tree"):
+                assert [(node["uri"], node["size"]) for node in server.call("GET", route, uri=FOLDER)] == [
+                    (note, len(content))]
+
+        server.start()
+        for mode, content in (("create", "first"), ("replace", "the second")):
+            server.call("POST", "content/write", {"uri": note, "content": content, "mode": mode, "wait": True})
+            server.wait_for_queues()
+            server.call("GET", "fs/ls", uri="viking://resources")  # the stat of a directory needs its parent's listing
+            check(content)
+            assert any(line.startswith("write ") for line in thread_calls()), "the observer sees no calls"
+            calls.write_text("")
+            for _ in range(ROUNDS):
+                check(content)
+            assert thread_calls() == []
+        assert server.request("GET", "content/read", uri=f"{FOLDER}/missing.md")[0] == 404
+        assert thread_calls() != []
+        server.stop()
+        assert server.log().count("inline_hits=on openviking=0.5.2") == 1
+        assert re.findall(r".*\bERROR\b.*", server.log()) == []
