@@ -86,6 +86,11 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
   return measure(Operation::read, [&] { return inner_->read(ctx, path, offset, size); });
 }
 
+std::optional<std::vector<FileInfo>> StatsFileSystem::try_read_dir(const Context& ctx, PathView path,
+                                                                   size_t max_entries) {
+  return measure_attempt(Operation::read_dir, [&] { return inner_->try_read_dir(ctx, path, max_entries); });
+}
+
 std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
   return measure_attempt(Operation::stat, [&] { return inner_->try_stat(ctx, path); });
 }
