@@ -132,7 +132,7 @@ struct DiskSection {
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
   uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
-  std::string admission = "second_touch";  // second_touch (evicted objects that were used twice), all, on_put
+  std::string admission = "all";  // all (evicted objects), second_touch (those that were used twice), on_put
   int64_t promote_hits = 2;
   uint64_t queue_bytes = 64ULL << 20;  // per directory
   int64_t flush_ms = 2000;

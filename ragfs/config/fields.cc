@@ -126,9 +126,10 @@ const Section& disk_fields() {
               .help("Free space to leave on the file system.")
               .range(0, 256 * kTiB),
           field("admission", &DiskSection::admission)
-              .help("Which objects are written to disk. `second_touch`: evicted objects that were used twice. `all`: "
-                    "all evicted objects. `on_put`: every object, as soon as it is cached.")
-              .one_of({"second_touch", "all", "on_put"}),
+              .help(
+                  "Which objects are written to disk. `all`: all evicted objects. `second_touch`: evicted objects that "
+                  "were used twice, for fewer writes and fewer hits. `on_put`: every object, as soon as it is cached.")
+              .one_of({"all", "second_touch", "on_put"}),
           field("promote_hits", &DiskSection::promote_hits)
               .help("Number of disk hits after which an object is promoted to memory; 0: never.")
               .range(0, 255),

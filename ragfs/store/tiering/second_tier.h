@@ -1,8 +1,8 @@
 // SecondTier: extends a MemoryTier with local disks. Evicted objects are written to disk, and memory misses are looked
 // up there.
 //
-// By default an evicted object is admitted to disk only if it was hit in memory, was put with PutOptions::preferred, or
-// has been evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
+// By default every evicted object is admitted to disk. Without `admit_all`, it must have been hit in memory, put with
+// PutOptions::preferred, or evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
 // Objects with repeated disk hits are promoted back to memory. A disk failure causes misses, never errors.
 //
 // Every put and erase runs inside a ChangeGuard, which deletes the key from disk and invalidates copies in transit
@@ -36,7 +36,7 @@ struct SecondTierConfig {
   static constexpr size_t kMaxDirectories = 16;
 
   std::vector<DiskTierConfig> disks;          // 1 to 16 directories
-  bool admit_all = false;                     // admit every evicted object, instead of the default above
+  bool admit_all = true;                      // false = admit only objects that were used twice
   bool offload_on_put = false;                // also write objects when they are put, not only on eviction
   uint32_t promote_hits = 2;                  // disk hits before promotion to memory; 0 = never
   uint64_t queue_bytes = uint64_t{64} << 20;  // offload queue limit per directory
