@@ -257,6 +257,21 @@ TEST_F(CachedTraversal, MountOptionsChooseCachedOrBackendWalks) {
   for (const char* operation : {"tree", "glob", "grep"}) EXPECT_EQ(hooked->calls(operation), 0U) << operation;
 }
 
+TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits) {
+  constexpr int kFiles = 1'440;  // 1.2 times the cache
+  open_hooked({}, cached_grep_config());
+  domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, *EmbeddedProvider::create({.dram_bytes = 16 << 20}));
+  cached = std::make_shared<CachedFileSystem>(backend, domain, cached_grep_config());
+  for (int i = 0; i < kFiles; ++i) put_in_backend(fmt::format("/acct/d{}/f{}.md", i / 50, i), std::string(14'000, 's'));
+  const auto misses_of_grep = [&] {
+    const uint64_t before = cached->count(CacheCounter::file_miss);
+    (void)grep_text(*cached, path_of("/acct"), {.pattern = "needle", .recursive = true});
+    return cached->count(CacheCounter::file_miss) - before;
+  };
+  EXPECT_EQ(misses_of_grep(), kFiles);
+  for (int pass = 2; pass <= 4; ++pass) EXPECT_LE(misses_of_grep(), kFiles * 4 / 10) << "pass " << pass;
+}
+
 // The working set stays cached although grep reads twenty times the cache's capacity.
 TEST_F(CachedTraversal, ScanDoesNotEvictTheWorkingSet) {
   for (const bool prefetch : {false, true}) {

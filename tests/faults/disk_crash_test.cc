@@ -109,6 +109,7 @@ class TierRun {
       const std::string text = fmt::format("flood{}", i);
       const SecondTier::ChangeGuard change(*second_, hash64(text), Deadline::in_ms(10'000));
       (void)memory_->put({.key = text, .hash = hash64(text), .head = "x"});
+      for (int hit = 0; hit < 2; ++hit) (void)memory_->get(text, hash64(text));  // or they would evict each other
     }
   }
   bool recovered() {

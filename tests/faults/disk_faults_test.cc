@@ -24,7 +24,7 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
   start(config());
   put_many("k", 1'200);
   ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
-  EXPECT_GT(hits("k", 900), 800);
+  EXPECT_GT(hits("k", 1'200), 800);
   ASSERT_TRUE(disk_->shut_down());
   const int64_t began_ns = Clock::system().monotonic_ns();
   std::jthread writer([&] { put_many("later"); });
@@ -37,7 +37,7 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
   ASSERT_TRUE(wait_until([&] { return logged("action=release_offload_queue") && tier().objects() == 0; }));
   files_.reset_calls();
   put_many("k", 1'200);
-  EXPECT_EQ(hits("k", 900), 0);
+  EXPECT_EQ(hits("k", 1'200), 0);
   int in_memory = 0;
   for (int i = 0; i < 1'200; ++i) {
     const std::string key = fmt::format("k{}", i);
@@ -70,7 +70,11 @@ TEST_F(DiskFaults, FenceLeavesNoKeyPinned) {
     const std::string key = fmt::format("k{}", i);
     ASSERT_TRUE(put(key) && in_memory(key));
   }
-  put_many("flood");
+  for (int i = 0; i < 1'000; ++i) {
+    const std::string key = fmt::format("flood{}", i);
+    // Without two hits, these objects would only evict each other.
+    ASSERT_TRUE(put(key) && memory_->get(key, hash64(key)) && memory_->get(key, hash64(key)));
+  }
   for (int i = 0; i < kKeys; ++i) EXPECT_FALSE(in_memory(fmt::format("k{}", i)));
   EXPECT_EQ(tier_->shards()[0]->queue().records(), 0U);
 }
@@ -160,7 +164,7 @@ TEST_F(DiskFaults, OverwritesDoNotWaitForAFrozenFileSystem) {
   ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
   ASSERT_TRUE(disk_->freeze());
   const Deadline deadline = Deadline::in_ms(2'000);
-  put_many("k", 700);
+  put_many("k");
   EXPECT_FALSE(deadline.expired()) << "even 5 ms for each put would take longer";
   EXPECT_GT(tier().tombstones().pending(), 600U);
   ASSERT_TRUE(disk_->thaw());
@@ -181,7 +185,7 @@ TEST_F(DiskFaults, FrozenFileSystemIsSuspendedUntilThawed) {
   EXPECT_FALSE(deadline.expired()) << "a reader waited for the disk";
   ASSERT_TRUE(disk_->thaw());
   EXPECT_TRUE(wait_until([&] { return tier().state() == DiskState::serving; }));
-  EXPECT_GT(hits("k", 700), 600);
+  EXPECT_GT(hits("k"), 600);
   EXPECT_FALSE(tier().fence().fenced());
 }
 

@@ -121,7 +121,7 @@ TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes) {
   ASSERT_TRUE(memory_->get("later299", hash64("later299")));
   ASSERT_TRUE(disk_->resume());
   EXPECT_TRUE(wait_until([&] { return tier().state() == DiskState::serving; }));
-  EXPECT_TRUE(wait_until([&] { return hits("k", 600) > 400; }));
+  EXPECT_TRUE(wait_until([&] { return hits("k") > 600; }));
   EXPECT_FALSE(tier().fence().fenced());
 }
 
@@ -158,7 +158,7 @@ TEST_F(DiskFaults, StartsWithEveryKindOfUnusableDirectory) {
     put_many("k", 300);
     const auto found = memory_->get("k299", hash64("k299"));
     EXPECT_TRUE(found && found->view() == value_of("k299"));
-    EXPECT_EQ(get_from_disk("k0"), 0);
+    EXPECT_EQ(hits("k", 300), 0);
     const auto warnings = tier_->warnings();
     EXPECT_EQ(warnings.size(), 1U) << reason;
     if (!warnings.empty()) {

@@ -76,9 +76,13 @@ class SecondTierTest : public testing::Test {
     if (!found) found = tier_->get(key, hash(key), Deadline::in_ms(20'000));
     return found ? std::optional(found->str()) : std::nullopt;
   }
-  // Evicts the existing objects from memory by putting new ones.
+  // Evicts the existing objects from memory by putting new ones. These get hits, or they would evict each other.
   void flood(int count = 200) {
-    for (int i = 0; i < count; ++i) put(fmt::format("flood{}", flooded_++), "x");
+    for (int i = 0; i < count; ++i) {
+      const std::string key = fmt::format("flood{}", flooded_++);
+      put(key, "x");
+      for (int hit = 0; hit < 2; ++hit) (void)memory_->get(key, hash(key));
+    }
   }
   bool flush() { return tier_->flush(Deadline::in_ms(20'000)); }
   double metric(std::string_view name) const {

@@ -41,6 +41,7 @@ class Entry final : public EntryLinks, public BytesOwner {
   static constexpr uint8_t kPreferred = 4;   // evicted later than other entries
   static constexpr uint8_t kDetached = 8;    // removed from the index while readers held it
   static constexpr uint8_t kProbation = 16;  // in the queue of prefetched entries; see s3_fifo.h
+  static constexpr uint8_t kReused = 32;     // was inserted soon after an eviction, or had hits in the main queue
 
   Entry() = delete;
 
@@ -71,8 +72,7 @@ class Entry final : public EntryLinks, public BytesOwner {
   }
   // An acquire load: if kIndexed is set, the whole entry is visible.
   uint8_t state() const noexcept { return state_.load(std::memory_order_acquire); }
-  bool in_main() const noexcept { return (state_.load(std::memory_order_relaxed) & kInMain) != 0; }
-  bool on_probation() const noexcept { return (state_.load(std::memory_order_relaxed) & kProbation) != 0; }
+  bool has(uint8_t bit) const noexcept { return (state_.load(std::memory_order_relaxed) & bit) != 0; }
   void set_state(uint8_t state) noexcept { state_.store(state, std::memory_order_release); }
 
   // Prefetches the cache lines that a hit reads: the header and the start of the value (envelope, path and first

@@ -1,4 +1,5 @@
-// EvictionSink: receives the objects that a memory tier evicts. Erased, replaced and expired objects are not passed on.
+// EvictionSink: receives the objects that a memory tier evicts. Erased, replaced and expired objects are not passed on,
+// nor are prefetched objects that were never read.
 //
 // Thread-safety: called from any thread that puts, with no lock held. Implementations must not block.
 #pragma once

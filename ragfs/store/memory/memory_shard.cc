@@ -80,18 +80,15 @@ bool MemoryShard::relocate(Entry* from, Entry* to) {
   return true;
 }
 
-size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope,
+size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, S3Fifo::Effort effort, const EvictionScope& scope,
                           std::span<Entry*> out) {
   const SpinLockGuard guard(lock_);
   size_t count = 0;
   for (uint64_t bytes = 0; count < out.size() && bytes < want_bytes; bytes += out[count++]->bytes()) {
-    Entry* victim = fifo_.evict(now_ms, force, scope);
+    Entry* victim = fifo_.evict(now_ms, effort, scope);
     if (victim == nullptr) break;
     table_.remove(victim);
-    // Keep the bits that decide whether the victim is written to disk, unless it was prefetched and never hit (it is
-    // still on probation). kIndexed is cleared in both cases.
-    const uint8_t kept = victim->on_probation() ? 0 : Entry::kInMain | Entry::kPreferred;
-    victim->set_state(victim->state() & kept);
+    victim->set_state(victim->state() & ~Entry::kIndexed);  // the other bits decide whether it is written to disk
     out[count] = victim;
   }
   return count;

@@ -63,10 +63,9 @@ class alignas(64) MemoryShard {
   // false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
   // Moves the entries that S3Fifo::evict() selects from the index to `out`, until they total `want_bytes` or fill
-  // `out`, and returns their number. It stops early if S3Fifo's bounded scan finds no entry to evict. With `force`,
-  // such a scan takes the least used unpinned entry that it saw. `scope` can restrict the eviction to one owner.
-  size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
-      RAGFS_EXCLUDES(lock_);
+  // `out`, and returns their number. It stops early if S3Fifo's bounded scan finds no entry to evict.
+  size_t evict(uint64_t now_ms, uint64_t want_bytes, S3Fifo::Effort effort, const EvictionScope& scope,
+               std::span<Entry*> out) RAGFS_EXCLUDES(lock_);
   // Iterates over the index: stores the next batch of entries in `out` and advances the cursor `bucket`, which is a
   // hash bucket number and starts at 0. A batch may be empty. Returns false when no entries are left.
   // `out` must be empty, because every entry in it receives a reference.

@@ -18,9 +18,8 @@ constexpr uint64_t kMinShardObjects = 64;
 constexpr uint64_t kMinEntryBytes = 96;    // assumed entry size, to estimate the maximum size of a hash table
 constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
 constexpr size_t kMaxVictims = 8;          // per acquisition of a shard's lock
-constexpr size_t kScansPerShard = 64;      // for an eviction restricted to one owner
-constexpr size_t kMaxOwnerScans = 512;
-constexpr size_t kRoundsBeforeForce = 8;  // scans of a shard before the least used entry is evicted regardless
+constexpr size_t kMaxShardsTried = 8;      // in the search for a surplus, or for the objects of one owner
+constexpr size_t kMaxScans = 64;           // of one shard
 
 uint32_t pick_shards(const MemoryTierConfig& config) {
   if (config.shards != 0) return config.shards;
@@ -184,6 +183,11 @@ Result<void> MemoryTier::reject(const Item& item, ErrorCode code) {
 }
 
 void* MemoryTier::allocate(size_t bytes, std::string_view key) {
+  // The index has grown in a full tier. Reusing the cells of victims would never return that memory.
+  if (heap_->resident_bytes() > config_.capacity_bytes) {
+    if (!drain_one_slab()) evict_some(bytes, key);
+    heap_->purge_empty();
+  }
   void* cell = heap_->allocate(bytes);
   // Freed cells of another size help only once their whole slab is empty. This limit allows for that even if the
   // victims are spread over many slabs. If it is reached, entries that readers pin are keeping the slabs in use.
@@ -390,8 +394,8 @@ EvictedObject MemoryTier::describe(const Entry& entry) const noexcept {
           .hash = entry.hash(),
           .value = entry.value_view(),
           .expires_at_ns = expires_ms == 0 ? 0 : start_ns_ + expires_ms * 1'000'000,
-          .preferred = (entry.state() & Entry::kPreferred) != 0,
-          .touched = entry.in_main() || entry.frequency() > 0};
+          .preferred = entry.has(Entry::kPreferred),
+          .touched = entry.has(Entry::kReused) || entry.frequency() > 0};
 }
 
 void MemoryTier::visit(const std::function<bool(const EvictedObject&)>& visit) {
@@ -425,30 +429,28 @@ void MemoryTier::clear() {
 
 // --- eviction and defragmentation ---
 
-size_t MemoryTier::take_victims(uint64_t want_bytes, std::span<Entry*> victims) {
+size_t MemoryTier::take_victims(const EvictionScope& scope, uint64_t want_bytes, std::span<Entry*> victims) {
   const uint64_t now = now_ms();
-  // A scan that finds no victim lowers frequencies that earlier hits raised, so the amortized cost per put is small.
-  for (size_t tries = 0; tries < kRoundsBeforeForce * shards_.size(); ++tries) {
-    const uint64_t cursor = next_victim_.fetch_add(1, std::memory_order_relaxed);
-    const bool last_round = tries >= (kRoundsBeforeForce - 1) * shards_.size();
-    MemoryShard& shard = *shards_[cursor & (shards_.size() - 1)];
-    if (const size_t count = shard.evict(now, want_bytes, last_round, {}, victims); count != 0) return count;
+  const auto next_shard = [&] { return next_victim_.fetch_add(1, std::memory_order_relaxed); };
+  const auto evict = [&](uint64_t shard, S3Fifo::Effort effort) {
+    return shards_[shard & (shards_.size() - 1)]->evict(now, want_bytes, effort, scope, victims);
+  };
+  // The shards receive new objects unevenly. Shrinking a main queue can evict a used entry, so first look for a
+  // surplus.
+  size_t count = 0;
+  for (size_t tries = 0; count == 0 && tries < std::min(shards_.size(), kMaxShardsTried); ++tries) {
+    count = evict(next_shard(), S3Fifo::Effort::surplus);
   }
-  return 0;
-}
-
-// Stays on one shard for several scans. Scans start at the tail of a queue and move other owners' entries to its head,
-// so the next scans do not see them again and the amortized cost per put is small.
-size_t MemoryTier::take_owner_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims) {
-  const uint64_t now = now_ms();
-  const uint64_t first = next_victim_.fetch_add(1, std::memory_order_relaxed);
-  for (size_t tries = 0; tries < kMaxOwnerScans; ++tries) {
-    const bool force = tries % kScansPerShard >= kRoundsBeforeForce;
-    MemoryShard& shard = *shards_[(first + tries / kScansPerShard) & (shards_.size() - 1)];
-    const size_t count = shard.evict(now, want_bytes, force, {&shares_, key}, victims);
-    if (count != 0) return count;
+  // A scan that finds no victim moves pinned entries, and those of other owners, to the head of the main queue. The
+  // next scans start behind them, so the amortized cost per put is small.
+  const size_t max_shards = scope.key.empty() ? shards_.size() : kMaxShardsTried;
+  for (size_t tries = 0; count == 0 && tries < max_shards; ++tries) {
+    const uint64_t shard = next_shard();
+    for (size_t scans = 0; count == 0 && scans < kMaxScans; ++scans) {
+      count = evict(shard, scans < kMaxScans / 2 ? S3Fifo::Effort::main : S3Fifo::Effort::any);
+    }
   }
-  return 0;
+  return count;
 }
 
 size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
@@ -457,16 +459,17 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   std::array<Entry*, kMaxVictims> victims;
   size_t count = 0;
   if (shares_.exceeds_share(key)) {
-    count = take_owner_victims(key, want_bytes, victims);
+    count = take_victims({shares_, key}, want_bytes, victims);
     counters_.add(kShareEvictions, count);
   }
   // Also the fallback if the bounded search found none of the owner's objects.
-  if (count == 0) count = take_victims(want_bytes, victims);
+  if (count == 0) count = take_victims({shares_, {}}, want_bytes, victims);
   size_t bytes = 0;
-  for (size_t i = 0; i < count; ++i) {
-    bytes += victims[i]->bytes();
-    if (config_.sink != nullptr && !is_expired(victims[i])) config_.sink->evicted(describe(*victims[i]), ticket);
-    release_unlinked(victims[i]);
+  for (Entry* victim : std::span(victims).first(count)) {
+    bytes += victim->bytes();
+    const bool is_useful = !is_expired(victim) && !victim->has(Entry::kProbation);
+    if (config_.sink != nullptr && is_useful) config_.sink->evicted(describe(*victim), ticket);
+    release_unlinked(victim);
   }
   counters_.add(kEvictions, count);
   return bytes;

@@ -1,7 +1,7 @@
 // MemoryTier: an in-process cache of byte strings with a hard memory limit.
 //
 // The embedded provider and the near cache use it. A hit costs one table probe and one reference count increment, with
-// no lock, copy or system call. Eviction uses S3-FIFO (s3_fifo.h), which is scan resistant. The limit covers the
+// no lock, copy or system call. Eviction (s3_fifo.h) is resistant to scans and loops. The limit covers the
 // tables, fragmentation, and objects that readers still hold (slab_heap.h). Any object may be evicted at any time.
 //
 // Callers pass each key together with a well-mixed 64-bit hash of it.
@@ -179,9 +179,7 @@ class MemoryTier {
   // Fails a put with too_large or full: erases the key's old value, counts the rejection and returns the error.
   Result<void> reject(const Item& item, ErrorCode code);
   // Removes up to about `want_bytes` of entries from the next shard that yields any. Returns their number.
-  size_t take_victims(uint64_t want_bytes, std::span<Entry*> victims);
-  // The same, restricted to the objects of the key's owner.
-  size_t take_owner_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims);
+  size_t take_victims(const EvictionScope& scope, uint64_t want_bytes, std::span<Entry*> victims);
   // Evicts up to about `want_bytes` to make space for `key`. Returns the bytes freed, or 0 if nothing can be evicted.
   size_t evict_some(uint64_t want_bytes, std::string_view key);
   void enforce_object_limit(std::string_view key);

@@ -21,6 +21,12 @@ std::string value_of(uint64_t seed, size_t bytes) {
   return value;
 }
 
+// Only objects with hits displace the existing contents of a full tier.
+void put_and_use(MemoryTier& tier, const std::string& key, std::string_view value) {
+  ASSERT_TRUE(put(tier, key, value));
+  for (int hit = 0; hit < 2; ++hit) get(tier, key);
+}
+
 TEST(MemoryTier, PutGetOverwriteAndErase) {
   auto tier = make_tier();
   ASSERT_TRUE(tier->put({.key = "k", .hash = hash64("k"), .head = "head-", .tail = "tail"}));
@@ -249,7 +255,7 @@ TEST(MemoryTier, PreferredObjectsAreEvictedLater) {
     ASSERT_TRUE(put(*tier, fmt::format("plain{}", i), std::string(1000, 'p')));
     ASSERT_TRUE(put(*tier, fmt::format("preferred{}", i), std::string(1000, 'q'), {.preferred = true}));
   }
-  for (int i = 0; i < 8000; ++i) ASSERT_TRUE(put(*tier, fmt::format("more{}", i), std::string(1000, 'm')));
+  for (int i = 0; i < 8000; ++i) put_and_use(*tier, fmt::format("more{}", i), std::string(1000, 'm'));
   int plain = 0;
   int preferred = 0;
   for (int i = 0; i < 2000; ++i) {
@@ -296,10 +302,11 @@ TEST(MemoryTier, EraseIfErasesConcurrentlyRelocatedObjects) {
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
   }
+  const std::string large(5000, 'b');
   int scanned = 0;
   const auto predicate = [&](std::string_view key, std::string_view) {
     if (++scanned == 1) {
-      for (int i = 0; i < 20'000; ++i) (void)put(*tier, fmt::format("b{}", i), value_of(i, 5000));
+      for (int i = 0; i < 20'000; ++i) put_and_use(*tier, fmt::format("b{}", i), large);
     }
     return key.starts_with('s');
   };
@@ -317,7 +324,10 @@ TEST(MemoryTier, SparseSlabsAreDrainedByRelocation) {
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
   }
-  for (int i = 0; i < 20'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("b{}", i), value_of(i, 5000)));
+  for (int i = 0; i < 20'000; ++i) {
+    put_and_use(*tier, fmt::format("b{}", i), std::string(5000, 'b'));
+    for (int k = 0; k < 10; ++k) get(*tier, fmt::format("s{}", (i * 10 + k) * 10 % 100'000));
+  }
   EXPECT_GT(tier->stats().relocations, 0U);
   int kept = 0;
   for (int i = 0; i < 100'000; i += 10) {

@@ -1,7 +1,8 @@
 // OwnerShare: tracks how many bytes each tenant (owner) uses in a memory tier.
 //
-// While memory is full, the puts of an owner above its share evict that owner's own objects. There is no limit while
-// memory is free. Owners are hashed into slots, and owners that collide have a common share.
+// While memory is full, the puts of an owner above its share evict that owner's own objects, and other owners' new
+// objects replace its unused ones. There is no limit while memory is free. Owners are hashed into slots, and owners
+// that collide have a common share.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -46,12 +47,16 @@ class OwnerShare {
   std::unique_ptr<Slots> bytes_;
 };
 
-// Restricts an eviction to one owner's objects.
+// Applies the shares to one eviction.
 struct EvictionScope {
-  const OwnerShare* shares = nullptr;  // nullptr = no restriction
-  std::string_view key;                // any key of that owner
+  const OwnerShare& shares;
+  std::string_view key;  // restricts the eviction to the objects of this key's owner; empty = no restriction
 
-  bool covers(std::string_view other) const noexcept { return shares == nullptr || shares->same_owner(key, other); }
+  bool covers(std::string_view other) const noexcept { return key.empty() || shares.same_owner(key, other); }
+  // True if only the owner of `victim` exceeds its share.
+  bool favors(std::string_view candidate, std::string_view victim) const noexcept {
+    return key.empty() && shares.exceeds_share(victim) && !shares.exceeds_share(candidate);
+  }
 };
 
 }  // namespace ragfs

@@ -6,9 +6,12 @@ namespace ragfs {
 
 namespace {
 
-constexpr uint64_t kSmallShare = 10;   // the small queue holds 1/10 of the bytes
-constexpr uint8_t kHitsToPromote = 2;  // from the small queue to the main queue
-constexpr int kMaxScanned = 64;        // entries per call
+constexpr uint64_t kMinSmallShare = 16;  // the small queue holds at least 1/16 of the bytes
+constexpr uint64_t kMaxSmallShare = 8;   // and at most 1/8
+constexpr uint8_t kHitsForReuse = 2;
+constexpr int kMaxShrinkSteps = 8;  // per victim, when the main queue must shrink
+constexpr int kMaxScanned = 64;     // entries per call
+constexpr size_t kGhostsPerEntry = 2;
 constexpr size_t kMinGhosts = 64;
 constexpr uint64_t kProbationShare = 32;     // above 1/32 of the bytes, each eviction scans the probation queue
 constexpr uint32_t kProbationInterval = 16;  // below that share, every 16th eviction still scans it
@@ -18,7 +21,12 @@ bool is_pinned(const Entry* entry) { return entry->refs() > 1; }
 bool is_expired(const Entry* entry, uint64_t now_ms) {
   return entry->expires_ms() != 0 && entry->expires_ms() <= now_ms;
 }
-bool is_preferred(const Entry* entry) { return (entry->state() & Entry::kPreferred) != 0; }
+bool is_unused(const Entry* entry) { return entry->frequency() == 0 && !is_pinned(entry); }
+// With two steps for a ghost, a loop of 1.5 times the memory would evict its own entries.
+int admission_steps(const Entry* entry) {
+  return (entry->frequency() >= kHitsForReuse ? 1 : 0) + (entry->has(Entry::kReused) ? 1 : 0) +
+         (entry->has(Entry::kPreferred) ? 4 : 0);
+}
 
 }  // namespace
 
@@ -39,7 +47,11 @@ void S3Fifo::Queue::remove(Entry* entry) noexcept {
 }
 
 void S3Fifo::insert(Entry* entry) {
-  if (!entry->on_probation() && ghosts_.take(entry->hash())) entry->set_state(entry->state() | Entry::kInMain);
+  for (int moved = 0; moved < kMaxScanned && small_.count != 0; ++moved) {
+    if ((small_.bytes - small_.oldest->bytes()) * kMaxSmallShare < bytes()) break;
+    move_to_main(small_.oldest);
+  }
+  if (!entry->has(Entry::kProbation) && ghosts_.take(entry->hash())) entry->set_state(entry->state() | Entry::kReused);
   queue_of(entry).push(entry);
 }
 
@@ -55,8 +67,8 @@ void S3Fifo::replace(Entry* old_entry, Entry* entry) noexcept {
 
 void S3Fifo::renew(Entry* old_entry, Entry* entry) noexcept {
   // Prefetching an object that is already in the small or main queue does not put it back on probation.
-  if (!old_entry->on_probation()) entry->set_state(entry->state() & ~Entry::kProbation);
-  if (old_entry->in_main()) entry->set_state(entry->state() | Entry::kInMain);
+  if (!old_entry->has(Entry::kProbation)) entry->set_state(entry->state() & ~Entry::kProbation);
+  entry->set_state(entry->state() | (old_entry->state() & (Entry::kInMain | Entry::kReused)));
   entry->set_frequency(old_entry->frequency());
   queue_of(old_entry).remove(old_entry);
   queue_of(entry).push(entry);
@@ -64,19 +76,11 @@ void S3Fifo::renew(Entry* old_entry, Entry* entry) noexcept {
 
 void S3Fifo::remove(Entry* entry) noexcept { queue_of(entry).remove(entry); }
 
-void S3Fifo::move_to_main(Entry* entry, uint8_t frequency) noexcept {
-  queue_of(entry).remove(entry);
-  entry->set_frequency(frequency);
+void S3Fifo::move_to_main(Entry* entry) noexcept {
+  small_.remove(entry);
+  if (entry->has(Entry::kPreferred) && entry->frequency() == 0) entry->set_frequency(1);
   entry->set_state(entry->state() | Entry::kInMain);
   main_.push(entry);
-}
-
-bool S3Fifo::use_small_queue(const EvictionScope& scope, int skipped_in_small, int skipped_in_main) const noexcept {
-  // The only entry of the small queue is the newest object, so keep it unless the main queue is empty.
-  const bool is_due = main_.count == 0 || (small_.count > 1 && small_.bytes * kSmallShare > bytes());
-  if (scope.shares == nullptr) return is_due;  // the eviction is not restricted to one owner
-  if (is_due) return skipped_in_small < kMaxScanned / 2 || main_.count == 0;
-  return skipped_in_main >= kMaxScanned / 2 && small_.count != 0;
 }
 
 Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
@@ -90,7 +94,7 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
     if (!scope.covers(entry->key())) return nullptr;
     probation_.remove(entry);
     const uint8_t frequency = entry->frequency();
-    if (is_expired(entry, now_ms) || (frequency == 0 && !is_pinned(entry))) return entry;
+    if (is_expired(entry, now_ms) || is_unused(entry)) return entry;
     entry->set_state(entry->state() & ~Entry::kProbation);
     entry->set_frequency(frequency == 0 ? 0 : frequency - 1);  // the first hit counts as the insertion
     insert(entry);
@@ -98,56 +102,59 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
   return nullptr;
 }
 
-Entry* S3Fifo::evict(uint64_t now_ms, bool force, const EvictionScope& scope) {
+Entry* S3Fifo::evict(uint64_t now_ms, Effort effort, const EvictionScope& scope) {
   if (Entry* entry = evict_probation(now_ms, scope)) return entry;
-  Entry* least_used = nullptr;
-  int skipped_in_small = 0;
-  int skipped_in_main = 0;
-  for (int scanned = 0; scanned < kMaxScanned && small_.count + main_.count != 0; ++scanned) {
-    const bool in_small = use_small_queue(scope, skipped_in_small, skipped_in_main);
-    Queue& queue = in_small ? small_ : main_;
-    Entry* entry = queue.oldest;
-    if (entry->prev != nullptr) Entry::prefetch(entry->prev);
-    if (!scope.covers(entry->key())) {
-      queue.remove(entry);
-      queue.push(entry);
-      ++(in_small ? skipped_in_small : skipped_in_main);
-      continue;
-    }
-    if (in_small ? evict_from_small(entry, now_ms) : evict_from_main(entry, now_ms)) return entry;
-    if (!is_pinned(entry) && (least_used == nullptr || entry->frequency() < least_used->frequency())) {
-      least_used = entry;
+  for (int scanned = 0, steps = 0; scanned < kMaxScanned; ++scanned) {
+    // The only entry of the small queue is the newest object, so it is not a surplus.
+    const bool has_surplus = small_.count > 1 && small_.bytes * kMinSmallShare > bytes();
+    if (!has_surplus && effort == Effort::surplus) break;
+    // The main queue may hold only pinned entries, or only those of other owners.
+    const bool main_failed = main_.count == 0 || (effort == Effort::any && scanned >= kMaxScanned / 2);
+    if (small_.count != 0 && (has_surplus || main_failed)) {
+      Entry* entry = small_.oldest;
+      if (entry->prev != nullptr) Entry::prefetch(entry->prev);
+      if (scope.covers(entry->key()) && !is_pinned(entry)) return admit_or_evict(entry, now_ms, scope);
+      move_to_main(entry);
+    } else if (main_.count != 0) {
+      // A full rotation would clear all frequencies, and the ghosts of a loop would then replace the whole queue.
+      if (scope.covers(main_.oldest->key()) && ++steps >= kMaxShrinkSteps) main_.oldest->set_frequency(0);
+      if (Entry* victim = step_main(now_ms, scope)) return victim;
     }
   }
-  if (!force || least_used == nullptr) return nullptr;
-  main_.remove(least_used);  // every entry that survived the scan is in the main queue
-  return least_used;
+  return nullptr;
 }
 
-bool S3Fifo::evict_from_small(Entry* entry, uint64_t now_ms) {
-  if (!is_expired(entry, now_ms)) {
-    if (is_preferred(entry)) {
-      move_to_main(entry, Entry::kMaxFrequency);
-      return false;
+Entry* S3Fifo::admit_or_evict(Entry* candidate, uint64_t now_ms, const EvictionScope& scope) {
+  if (!is_expired(candidate, now_ms)) {
+    int steps = admission_steps(candidate);
+    for (int scanned = 0; scanned < kMaxScanned && main_.count != 0; ++scanned) {
+      const Entry* tail = main_.oldest;
+      const bool is_free_step =
+          is_expired(tail, now_ms) || (is_unused(tail) && scope.favors(candidate->key(), tail->key()));
+      if (steps == 0 && !is_free_step) break;
+      if (steps != 0 && scope.covers(tail->key())) --steps;
+      if (Entry* victim = step_main(now_ms, scope)) {
+        move_to_main(candidate);
+        return victim;
+      }
     }
-    if (is_pinned(entry) || entry->frequency() >= kHitsToPromote) {
-      move_to_main(entry, 0);
-      return false;
-    }
-    ghosts_.add(entry->hash(), std::max(size(), kMinGhosts));
+    ghosts_.add(candidate->hash(), std::max(kGhostsPerEntry * size(), kMinGhosts));
   }
-  small_.remove(entry);
-  return true;
+  small_.remove(candidate);
+  return candidate;
 }
 
-bool S3Fifo::evict_from_main(Entry* entry, uint64_t now_ms) {
-  const uint8_t frequency = entry->frequency();
-  if (is_expired(entry, now_ms) || (frequency == 0 && !is_pinned(entry))) {
-    main_.remove(entry);
-    return true;
+Entry* S3Fifo::step_main(uint64_t now_ms, const EvictionScope& scope) {
+  Entry* entry = main_.oldest;
+  if (entry->prev != nullptr) Entry::prefetch(entry->prev);
+  main_.remove(entry);
+  if (scope.covers(entry->key())) {
+    if (is_expired(entry, now_ms) || is_unused(entry)) return entry;
+    entry->set_frequency(0);
+    entry->set_state(entry->state() | Entry::kReused);
   }
-  move_to_main(entry, frequency == 0 ? 0 : frequency - 1);
-  return false;
+  main_.push(entry);
+  return nullptr;
 }
 
 }  // namespace ragfs

@@ -1,18 +1,29 @@
 // S3Fifo: the eviction policy of one shard.
 //
-// This is S3-FIFO (Yang, Zhang, Qiu, Yue, Rashmi: "FIFO queues are all you need for cache eviction", SOSP 2023). New
-// entries join a small queue that holds a tenth of the bytes. At its tail, an entry with at least two hits moves to the
-// main queue. Any other entry is evicted and remembered as a ghost, and goes directly to the main queue if it is
-// inserted again. The main queue reinserts an entry once per hit, up to 3 times. A hit only increments the entry's
-// frequency, a one-byte counter. Entries join a queue at its head, and evict() scans from its tail.
+// This is S3-FIFO (Yang, Zhang, Qiu, Yue, Rashmi: "FIFO queues are all you need for cache eviction", SOSP 2023) with an
+// admission test for the main queue. A hit only increments the entry's frequency, a one-byte counter. Entries join a
+// queue at its head, and evict() scans from its tail.
+//
+// New entries join the small queue, which holds 1/16 to 1/8 of the bytes. While memory is free, it overflows into the
+// main queue. The main queue is a CLOCK: a step at its tail evicts an entry whose frequency is 0, or else clears the
+// frequency and moves the entry to the head.
+//
+// When memory is full, the entry at the tail of the small queue is the candidate. It gets one CLOCK step if it has two
+// hits, one if it was evicted recently, and four if it is preferred (abstracts, overviews and listings). If a step
+// evicts an entry, the candidate takes its place. Otherwise the candidate is evicted and remembered as a ghost.
+//
+// Limiting the steps has these effects (bench/RESULTS.md has the measurements):
+// - A scan or an import gets no steps, so it does not age the main queue. One hit does not count as reuse, because a
+//   read often follows a write or a stat.
+// - In a loop that is larger than the memory, entries are hit again before the CLOCK returns to them. The main queue
+//   keeps a fixed part of the loop. LRU and plain S3-FIFO evict each entry shortly before its next use.
+// - A new working set returns as ghosts, and its steps evict the entries that are no longer hit.
 //
 // Extensions:
-// - An entry is preferred if it was put with the hint to evict it late, as abstracts, overviews and listings are. It
-//   moves from the small queue to the main queue even without hits, and gets the maximum frequency.
 // - Entries pinned by readers move to the head of the main queue, because evicting them would free no memory.
 // - One call scans a bounded number of entries.
-// - An eviction can be restricted to one owner (EvictionScope). It skips the entries of other owners: they move to the
-//   head of their queue, unchanged.
+// - An eviction can be restricted to one owner (EvictionScope). The entries of other owners move to the head of the
+//   main queue, with their frequency unchanged.
 // - Prefetched entries start in a third queue, the probation queue, so that useless prefetches displace few other
 //   entries. At its tail, an entry without a hit is evicted. An entry with a hit is inserted again as a new entry.
 //
@@ -30,7 +41,14 @@ namespace ragfs {
 
 class S3Fifo {
  public:
-  // Adds a new entry to the probation queue if it was prefetched, the main queue if it is a ghost, or the small queue.
+  // The entries that an eviction may take. Each value includes the previous ones.
+  enum class Effort : uint8_t {
+    surplus,  // as much as the small queue holds above its minimum size
+    main,     // the main queue may shrink
+    any,      // the small queue may fall below its minimum size
+  };
+
+  // Adds a new entry to the probation queue if it was prefetched, or else to the small queue.
   void insert(Entry* entry);
   // For defragmentation: `entry` is a copy of `old_entry` in another slab (slab_heap.h). It takes over the queue
   // position, frequency and state bits.
@@ -39,9 +57,9 @@ class S3Fifo {
   void renew(Entry* old_entry, Entry* entry) noexcept;
   void remove(Entry* entry) noexcept;
   // Removes and returns the next victim. Returns nullptr if a bounded scan finds none; the queues have then advanced,
-  // so repeated calls succeed unless everything is pinned. With `force`, falls back to the least used unpinned entry
-  // that was scanned. An entry that has expired at `now_ms` is evicted as soon as the scan reaches it.
-  Entry* evict(uint64_t now_ms, bool force, const EvictionScope& scope = {});
+  // so repeated calls succeed unless everything is pinned. An entry that has expired at `now_ms` is evicted as soon as
+  // the scan reaches it.
+  Entry* evict(uint64_t now_ms, Effort effort, const EvictionScope& scope);
 
   size_t size() const noexcept { return small_.count + main_.count + probation_.count; }
   uint64_t bytes() const noexcept { return small_.bytes + main_.bytes + probation_.bytes; }
@@ -57,21 +75,18 @@ class S3Fifo {
     void remove(Entry* entry) noexcept;
   };
   Queue& queue_of(const Entry* entry) noexcept {
-    if (entry->on_probation()) return probation_;
-    return entry->in_main() ? main_ : small_;
+    if (entry->has(Entry::kProbation)) return probation_;
+    return entry->has(Entry::kInMain) ? main_ : small_;
   }
-  void move_to_main(Entry* entry, uint8_t frequency) noexcept;
-  // Selects the queue to scan: the small queue while it holds more than a tenth of the bytes, or else the main queue.
-  // A restricted eviction switches to the other queue once it has spent half of the scan limit on skipping entries,
-  // because its owner may have no entries in the first queue.
-  bool use_small_queue(const EvictionScope& scope, int skipped_in_small, int skipped_in_main) const noexcept;
+  void move_to_main(Entry* entry) noexcept;
   // Removes and returns a victim from the probation queue, or returns nullptr. Scans that queue only if it holds more
   // than 1/32 of the bytes, if the other queues are empty, or on every 16th call. The last rule ensures that entries
   // also leave a short probation queue.
   Entry* evict_probation(uint64_t now_ms, const EvictionScope& scope);
-  // These two remove the entry and return true, or move it to the head of the main queue.
-  bool evict_from_small(Entry* entry, uint64_t now_ms);
-  bool evict_from_main(Entry* entry, uint64_t now_ms);
+  // Runs the admission test. Removes and returns either `candidate` or the entry that it replaces in the main queue.
+  Entry* admit_or_evict(Entry* candidate, uint64_t now_ms, const EvictionScope& scope);
+  // One CLOCK step. Removes and returns the tail of the main queue, or moves it to the head and returns nullptr.
+  Entry* step_main(uint64_t now_ms, const EvictionScope& scope);
 
   Queue small_;
   Queue main_;
