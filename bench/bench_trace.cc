@@ -1,11 +1,12 @@
 // Hit ratio and latency of an agent workload at several cache sizes, compared with LRU, LFU and Belady's MIN.
 //
-// The backend is a local directory in the page cache. A second part replays the workload with and without prefetching,
-// and with and without think time before each call. All variants pause equally, because a pause slows the next call.
+// The backend is a local directory in the page cache. A second part repeats a grep of a tree that is larger than the
+// cache. A third part replays the workload with and without prefetching, and with and without think time before each
+// call. All variants pause equally, because a pause slows the next call.
 //
 // RAGFS_BENCH_PAGES=DIR   a directory of pages (default: generated pages)
 // RAGFS_BENCH_TRACE=FILE  a request trace, as JSON lines with "hash_ids" (default: generated conversations)
-// RAGFS_BENCH_AHEAD=1     skip the comparison with the other policies
+// RAGFS_BENCH_AHEAD=1     run only the third part
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -15,8 +16,10 @@
 #include <filesystem>
 #include <functional>
 #include <map>
+#include <random>
 #include <set>
 #include <thread>
+#include <utility>
 
 #include "bench/agent_workload.h"
 #include "bench/policies.h"
@@ -71,18 +74,31 @@ class TempTree {
 // Records the object accesses of a run, for replay against the simulated policies.
 class Recorder {
  public:
-  void get(const std::string& key, size_t payload_bytes) { record(key, payload_bytes, AccessKind::get); }
+  // The run uses `unlimited`, a cache that never evicts. The record is corrected so that a policy without a limit
+  // has exactly the same hits.
+  explicit Recorder(std::shared_ptr<CachedFileSystem> unlimited) : unlimited_(std::move(unlimited)) {}
+
+  void get(const std::string& key, size_t payload_bytes) {
+    const uint64_t misses =
+        unlimited_->count(CacheCounter::file_miss) + unlimited_->count(CacheCounter::directory_miss);
+    if (std::exchange(misses_, misses) != misses) {
+      drop(key);
+    } else if (!ids_.contains(key) || dropped_.contains(ids_[key])) {
+      put(key, payload_bytes);
+    }
+    record(key, payload_bytes, AccessKind::get);
+  }
   void put(const std::string& key, size_t payload_bytes) { record(key, payload_bytes, AccessKind::put); }
   void drop(const std::string& key) {
     const auto found = ids_.find(key);
-    if (found != ids_.end()) accesses_.push_back({found->second, 0, AccessKind::drop});
+    if (found != ids_.end()) drop(found->second);
   }
   void drop_subtree(const std::string& path) {
     for (const char* kind : {"f:", "d:"}) {
       drop(kind + path);
       const std::string prefix = kind + path + "/";
       for (auto it = ids_.lower_bound(prefix); it != ids_.end() && it->first.starts_with(prefix); ++it) {
-        accesses_.push_back({it->second, 0, AccessKind::drop});
+        drop(it->second);
       }
     }
   }
@@ -99,11 +115,19 @@ class Recorder {
   }
 
  private:
+  void drop(uint32_t id) {
+    accesses_.push_back({id, 0, AccessKind::drop});
+    dropped_.insert(id);
+  }
   void record(const std::string& key, size_t payload_bytes, AccessKind kind) {
     const auto id = ids_.try_emplace(key, static_cast<uint32_t>(ids_.size())).first->second;
     accesses_.push_back({id, static_cast<uint32_t>(payload_bytes + key.size() + kObjectOverheadBytes), kind});
+    dropped_.erase(id);
   }
+  std::shared_ptr<CachedFileSystem> unlimited_;
+  uint64_t misses_ = 0;
   std::map<std::string, uint32_t> ids_;
+  std::set<uint32_t> dropped_;
   std::vector<Access> accesses_;
 };
 
@@ -219,6 +243,93 @@ void add_times(Report& report, const std::string& suffix, const Latencies& times
   report.add("write_p99_ns" + suffix, percentile(times.write_ns, 0.99));
 }
 
+Recorder record_accesses(Report& report, const Tree& tree, const std::vector<Call>& calls) {
+  const TempTree files(tree);
+  const Stack stack = Stack::with_cache(files.backend(), (uint64_t{256} << 20) + 2 * tree.bytes);
+  Recorder recorder(stack.cached);
+  Runner(*stack.top, nullptr, &recorder).run(calls);
+  report.add("hit_ratio_unlimited", hit_ratio_of(*stack.cached));
+  report.add("lru_hit_ratio_unlimited", lru_hit_ratio(recorder.accesses(), UINT64_MAX));
+  return recorder;
+}
+
+// The size of the cached objects, without the index, allocation rounding and fragmentation.
+uint64_t object_bytes(const Stack& stack) {
+  uint64_t bytes = 0;
+  (void)stack.provider->erase_if(  // only visits
+      [&](std::string_view key, std::string_view value) {
+        bytes += Entry::bytes_for(key.size(), value.size());
+        return false;
+      },
+      Deadline::never());
+  return bytes;
+}
+
+// The simulated policies have no overhead, so their budget is the most that the real cache held: its usable bytes.
+void compare_policies(Report& report, const Tree& tree, const std::vector<Call>& calls, const Recorder& recorder) {
+  constexpr size_t kCallsPerSample = 1'000;
+  std::vector<double> vs_lru;
+  std::vector<double> vs_lfu;
+  for (const int divisor : {8, 4, 2, 1}) {
+    const uint64_t budget = std::max(recorder.working_set_bytes() / divisor, MemoryTierConfig::kMinCapacityBytes);
+    const TempTree files(tree);
+    const Stack stack = Stack::with_cache(files.backend(), budget);
+    Latencies times;
+    uint64_t usable = 0;
+    size_t done = 0;
+    Runner(*stack.top, &times, nullptr).run(calls, [&] {
+      if (++done % kCallsPerSample == 0) usable = std::max(usable, object_bytes(stack));
+    });
+    const double ours = hit_ratio_of(*stack.cached);
+    const double lru = lru_hit_ratio(recorder.accesses(), usable);
+    const double lfu = lfu_hit_ratio(recorder.accesses(), usable);
+    vs_lru.push_back(ours / lru);
+    vs_lfu.push_back(ours / lfu);
+    const std::string suffix = fmt::format("_1_{}", divisor);  // the budget is 1/divisor of the working set
+    report.add("budget_bytes" + suffix, static_cast<double>(budget));
+    report.add("usable_bytes" + suffix, static_cast<double>(usable));
+    report.add("hit_ratio" + suffix, ours);
+    report.add("lru_hit_ratio" + suffix, lru);
+    report.add("lfu_hit_ratio" + suffix, lfu);
+    report.add("min_hit_ratio" + suffix, min_hit_ratio(recorder.accesses(), usable));
+    add_times(report, suffix, times);
+  }
+  report.add("worst_vs_lru", std::ranges::min(vs_lru));
+  report.add("worst_vs_lfu", std::ranges::min(vs_lfu));
+}
+
+// Repeats a grep of files whose contents total 1.2 times the cache's capacity. Reports the worst pass after the first.
+void measure_loop(Report& report) {
+  constexpr uint64_t kCapacityBytes = 64 << 20;
+  constexpr int kPasses = 6;
+  std::mt19937_64 random(kSeed);
+  std::lognormal_distribution<double> sizes(9.0, 1.0);  // median 8 KiB
+  Tree tree;
+  while (tree.bytes < kCapacityBytes * 6 / 5) {
+    const size_t number = tree.files.size();
+    tree.files.push_back({fmt::format("/acct/d{}/f{}.md", number / 50, number), static_cast<uint32_t>(sizes(random))});
+    tree.bytes += tree.files.back().size;
+  }
+  const TempTree files(tree);
+  CachedMountConfig mount;
+  mount.cached_grep = true;  // as for S3
+  const Stack stack = Stack::with_cache(files.backend(), kCapacityBytes, mount);
+  GrepOptions options;
+  options.pattern = "absent";
+  options.recursive = true;
+  std::vector<double> ratios;
+  for (int pass = 1; pass <= kPasses; ++pass) {
+    const uint64_t before = stack.cached->count(CacheCounter::file_miss);
+    const auto done = stack.top->grep(Context(), PathView(), options, [](const auto&) { return true; });
+    if (!done) die("grep", "/", done.error());
+    const auto misses = static_cast<double>(stack.cached->count(CacheCounter::file_miss) - before);
+    const double ratio = 1 - misses / static_cast<double>(tree.files.size());
+    report.add(fmt::format("loop_hit_ratio_pass_{}", pass), ratio);  // 0 in pass 1 shows that grep uses the cache
+    if (pass > 1) ratios.push_back(ratio);
+  }
+  report.add("loop_hit_ratio", std::ranges::min(ratios));
+}
+
 // One variant of the prefetch comparison, with its own files, cache and latency samples.
 class PrefetchVariant {
  public:
@@ -312,30 +423,19 @@ int run(int argc, char** argv) {
   report.add("turns", static_cast<double>(requests.size()));
   report.add("calls", static_cast<double>(calls.size()));
 
-  Recorder recorder;
+  const Recorder recorder = record_accesses(report, tree, calls);
   {
     const TempTree files(tree);
     const Stack stack = Stack::without_cache(files.backend());
     Latencies times;
-    Runner(*stack.top, &times, &recorder).run(calls);
+    Runner(*stack.top, &times, nullptr).run(calls);
     add_times(report, "_uncached", times);
   }
   const uint64_t working_set = recorder.working_set_bytes();
   report.add("working_set_bytes", static_cast<double>(working_set));
-  const bool only_prefetch = !env_or_empty("RAGFS_BENCH_AHEAD").empty();
-  for (const int divisor : only_prefetch ? std::vector<int>() : std::vector<int>{8, 4, 2, 1}) {
-    const uint64_t budget = std::max<uint64_t>(working_set / divisor, MemoryTierConfig::kMinCapacityBytes);
-    const TempTree files(tree);
-    const Stack stack = Stack::with_cache(files.backend(), budget);
-    Latencies times;
-    Runner(*stack.top, &times, nullptr).run(calls);
-    const std::string suffix = fmt::format("_1_{}", divisor);  // the budget is 1/divisor of the working set
-    report.add("budget_bytes" + suffix, static_cast<double>(budget));
-    report.add("hit_ratio" + suffix, hit_ratio_of(*stack.cached));
-    report.add("lru_hit_ratio" + suffix, lru_hit_ratio(recorder.accesses(), budget));
-    report.add("lfu_hit_ratio" + suffix, lfu_hit_ratio(recorder.accesses(), budget));
-    report.add("min_hit_ratio" + suffix, min_hit_ratio(recorder.accesses(), budget));
-    add_times(report, suffix, times);
+  if (env_or_empty("RAGFS_BENCH_AHEAD").empty()) {
+    compare_policies(report, tree, calls, recorder);
+    measure_loop(report);
   }
   for (const int divisor : {4, 1}) {
     const uint64_t budget = std::max<uint64_t>(working_set / divisor, MemoryTierConfig::kMinCapacityBytes);

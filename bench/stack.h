@@ -19,7 +19,8 @@ namespace ragfs::bench {
 
 struct Stack {
   std::shared_ptr<FileSystem> backend;
-  std::shared_ptr<CoherenceDomain> domain;  // nullptr without a cache
+  std::shared_ptr<EmbeddedProvider> provider;  // nullptr without a cache
+  std::shared_ptr<CoherenceDomain> domain;     // nullptr without a cache
   std::shared_ptr<CachedFileSystem> cached;
   std::shared_ptr<FileSystem> top;
 
@@ -35,10 +36,10 @@ struct Stack {
     // Benchmarks empty the cache by starting a new epoch, so entries of older epochs must not be revalidated.
     config.verify_inherited = false;
     config.prefetch = prefetch;
-    auto provider = std::shared_ptr<CacheProvider>(*EmbeddedProvider::create(embedded));
     Stack stack;
     stack.backend = backend;
-    stack.domain = std::make_shared<CoherenceDomain>(config, std::move(provider), clock);
+    stack.provider = *EmbeddedProvider::create(embedded);
+    stack.domain = std::make_shared<CoherenceDomain>(config, stack.provider, clock);
     stack.cached = std::make_shared<CachedFileSystem>(std::move(backend), stack.domain, mount);
     stack.top = add_upper_layers(stack.cached);
     return stack;
