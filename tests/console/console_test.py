@@ -45,6 +45,7 @@ Inline <code><img src=x onerror="window.hacked = 1"></code> and &lt;img src=x on
 ODD_NAMES = {b"<img src=x onerror=window.hacked=1>": "<img src=x onerror=window.hacked=1>",
              b"a b+c%41#d?e&f=g\\'\"": "a b+c%41#d?e&f=g\\'\"",
              "潮汐".encode(): "潮汐",
+             b" ": "\\u0020",
              b"latin-\xe9": "latin-\ufffd",
              "line\nbreak\u202egpj.exe".encode(): "line\\u000abreak\\u202egpj.exe"}
 PIXEL = base64.b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
@@ -148,7 +149,8 @@ def open_unusual_files(browser, server):
     write_files(server.data / "odd", {f"{os.fsdecode(name)}/f.txt": name.hex() for name in ODD_NAMES})
     write_files(server.data / "many", {f"{number:04}": "" for number in range(300)})
     write_files(server.data, {"blob.bin": b"\x7fELF\0\1", "huge.log": "a line of the log, " * 20_000, "dot.gif": PIXEL,
-                              "deep.md": ">" * 500 + " bottom"})
+                              "deep.md": ">" * 500 + " bottom",
+                              "links.md": f"[a]: https://example.org/{'x' * 20_000}\n\n" + "[a], " * 2000})
     os.truncate(server.data / "huge.log", 1 << 33)
     server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
     for name, shown in ODD_NAMES.items():
@@ -161,7 +163,8 @@ def open_unusual_files(browser, server):
     browser.click(".notice button", "Show more")
     browser.see("#content td", "0299")
     for name, selector, expected in (("huge.log", ".notice", "first 256 KiB"), ("many/0299", ".empty", "is empty"),
-                                     ("deep.md", ".notice", "too complex"), ("blob.bin", ".empty", "binary file")):
+                                     ("deep.md", ".notice", "too complex"), ("blob.bin", ".empty", "binary file"),
+                                     ("links.md", ".notice", "too complex")):
         open_path(browser, server, f"/local/{name}")
         browser.see(selector, expected)
     open_path(browser, server, "/local/dot.gif")

@@ -22,8 +22,10 @@ export function toText(path) {
   return new TextDecoder("utf-8", {ignoreBOM: true}).decode(bytes);
 }
 
-// Like toText(), but spells out control characters, which could hide or reorder parts of a name.
-export const display = (path) => toText(path).replace(/[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu,
+// Like toText(), but spells out control characters, which could hide or reorder parts of a name. So are spaces
+// at its ends: a name that is only a space would leave nothing to click.
+const INVISIBLE = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]|(?<=^|\/)\s|\s(?=\/|$)/gu;
+export const display = (path) => toText(path).replace(INVISIBLE,
   (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 const namesOf = (path) => path.split("/").filter(Boolean);
