@@ -68,6 +68,14 @@ groups:
           summary: The cache provider of {{ $labels.instance }} does not confirm deletes.
           description: Reads stay correct, but more of them miss. Check the provider's permissions and load.
 
+      - alert: RagfsRedisFull
+        expr: rate(ragfs_cache_provider_error_replies_total{kind="oom"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The Redis server of {{ $labels.instance }} is full and rejects new entries.
+          description: Reads stay correct, but more of them miss. Set an allkeys-* maxmemory-policy, or raise maxmemory.
+
       - alert: RagfsHttpErrors
         expr: >-
           sum without (class) (rate(ragfs_http_responses_total{class="5xx"}[5m]))

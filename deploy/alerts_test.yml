@@ -141,6 +141,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'ragfs_cache_provider_error_replies_total{job="ragfs", instance="a", kind="oom"}', values: 0+5x15 75x9}
+      - {series: 'ragfs_cache_provider_error_replies_total{job="ragfs", instance="b", kind="moved"}', values: 0+5x25}
+    alert_rule_test:
+      - {alertname: RagfsRedisFull, eval_time: 9m}
+      - alertname: RagfsRedisFull
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {job: ragfs, instance: a, kind: oom, severity: warning}
+            exp_annotations:
+              summary: The Redis server of a is full and rejects new entries.
+              description: >-
+                Reads stay correct, but more of them miss. Set an allkeys-* maxmemory-policy, or raise maxmemory.
+      - {alertname: RagfsRedisFull, eval_time: 23m}
+
+  - interval: 1m
+    input_series:
       - {series: 'ragfs_http_responses_total{job="ragfs", instance="a", class="2xx"}', values: 0+90x30}
       - {series: 'ragfs_http_responses_total{job="ragfs", instance="a", class="5xx"}', values: 0+10x15 150x15}
       - {series: 'ragfs_http_responses_total{job="ragfs", instance="b", class="2xx"}', values: 0+50x30}
