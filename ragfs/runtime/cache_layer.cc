@@ -11,6 +11,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/cache/cached_file_system.h"
@@ -231,10 +232,10 @@ SlowCalls CacheLayer::slow_calls(const Path& mount) const {
   slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
                                           const Error* error) {
     const Result<Path> absolute = Path::concat(mount, path);
-    log->write_rate_limited(LogLevel::warn,
-                            fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
-                                        absolute ? absolute->view().text() : path.text(), took_ns / 1'000'000,
-                                        error ? kind_name(error->code) : "ok"));
+    log->write_rate_limited(
+        LogLevel::warn, fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
+                                    log_value(absolute ? absolute->view().text() : path.text()), took_ns / 1'000'000,
+                                    error ? kind_name(error->code) : "ok"));
   };
   return slow;
 }

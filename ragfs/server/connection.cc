@@ -7,6 +7,7 @@
 #include <boost/asio/detached.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
+#include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 #include "ragfs/server/reply.h"
@@ -328,7 +329,7 @@ void Connection::log_failure(const HttpResponse& response, const Admission& admi
       LogLevel::error,
       fmt::format("action=request_failed status={} remote={} token={} method={} route={} path={} error={}",
                   response.status, transport_.remote(), admission.caller.number, parser_->request().method,
-                  admission.target.path(), path == nullptr ? std::string("-") : *path, error));
+                  log_value(admission.target.path()), path == nullptr ? "-" : log_value(*path), log_value(error)));
 }
 
 void Connection::log(const HttpResponse& response, const Admission& admission, bool complete) {

@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include "ragfs/base/log_value.h"
 #include "ragfs/runtime/admin_reports.h"
 
 namespace ragfs::server {
@@ -44,7 +45,7 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
   if (caller.sees_host_details() || error.client_safe || describes_request(error.code)) return error;
   if (log != nullptr && error.code != ErrorCode::not_found && error.code != ErrorCode::already_exists) {
     log->write_rate_limited(LogLevel::warn, fmt::format("action=request_failed token={} path={} error={}",
-                                                        caller.number, subject, error.text()));
+                                                        caller.number, log_value(subject), log_value(error.text())));
   }
   // The rest of such a message may name a bucket or a host path, but the client must learn that the move is half done.
   const bool is_partial_move = error.message.contains("; repeat the move");

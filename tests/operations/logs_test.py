@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import subprocess
 
 import pytest
@@ -45,7 +46,10 @@ def test_server_logs(form):
     assert not any(action == "forged" for _, action in events)
     assert any(line["level"] == "warn" and "server.max_connections" in line["line"] for line in lines)
     failure = lines[events.index(("error", "request_failed"))]["line"]
-    assert re.search("status=507 .*method=PUT route=/api/v1/files path=/tiny/.* error=.", failure), failure
+    words = shlex.split(json.loads(failure)["message"] if form == "json" else failure)
+    fields = [word.partition("=")[::2] for word in words if "=" in word]
+    assert [key for key, _ in fields] == ["action", "status", "remote", "token", "method", "route", "path", "error"]
+    assert re.search("status=507 .*method=PUT route=/api/v1/files path=/tiny/.* error=.", " ".join(words)), failure
     assert b"see the server's log" in reply and "see the server's log" not in failure, "the log has the full message"
 
 
