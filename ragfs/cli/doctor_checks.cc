@@ -9,7 +9,6 @@
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
-#include "ragfs/cache/recovery/state_dir.h"
 #include "ragfs/cli/module_probe.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/clock.h"
@@ -18,6 +17,7 @@
 #include "ragfs/runtime/factories.h"
 #include "ragfs/runtime/health_probe.h"
 #include "ragfs/runtime/health_rules.h"
+#include "ragfs/runtime/private_files.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {
@@ -104,29 +104,15 @@ void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
                       fmt::format("lower {}, or raise the memory limit", keys), ExitCode::config});
 }
 
-// Returns false if a cache directory is inside a mount, where clients could read and change the cached objects.
-bool check_cache_directories(const Config& config, std::vector<Finding>& findings) {
-  std::vector<std::string> directories;
-  if (config.cache.provider == "embedded") directories = config.cache.embedded.disk.directories;
-  if (config.cache.provider == "mooncake") directories.push_back(config.cache.mooncake.ssd_dir);
-  const size_t before = findings.size();
-  for (const std::string& directory : directories) {
-    for (const MountConfig& mount : config.mounts) {
-      if (mount.type != "localfs" || StateDir(directory).check_outside({mount.local_dir})) continue;
-      findings.push_back(
-          {"cache disk " + directory,
-           fmt::format("is inside the served directory {}, so clients can read and change its files", mount.local_dir),
-           "choose a cache directory outside all mounts", ExitCode::config});
-    }
-  }
-  return findings.size() == before;
-}
-
-// Returns false if the cache must not be opened, because that would create its files in a mount.
+// Returns false if the cache cannot be opened.
 bool check_cache_settings(const Config& config, std::vector<Finding>& findings) {
   if (!config.cache.enabled || config.cache.provider == "disabled") return true;
   check_memory(config.cache, findings);
-  return check_cache_directories(config, findings);
+  return std::ranges::all_of(config.mounts, [&](const MountConfig& mount) {
+    const Result<void> apart = check_cache_not_served(config.cache, mount);
+    if (!apart) findings.push_back(failure_finding("cache disk", apart.error()));
+    return apart.has_value();
+  });
 }
 
 // Runs the start-up of the HTTP server. It uses an instance without mounts, so it does not depend on the other checks.

@@ -13,6 +13,7 @@
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/private_files.h"
 
 namespace ragfs {
 namespace {
@@ -127,6 +128,7 @@ Result<std::shared_ptr<FileSystem>> Instance::open_backend(const MountConfig& mo
 }
 
 Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
+  if (auto apart = check_cache_not_served(config_.cache, mount); !apart) return std::unexpected(apart.error());
   auto backend = open_backend(mount);
   if (!backend) return std::unexpected(std::move(backend.error()));
   if (!mount.durability.empty()) {

@@ -10,6 +10,7 @@
 #include <future>
 #include <thread>
 
+#include "ragfs/runtime/private_files.h"
 #include "ragfs/server/connection.h"
 
 namespace ragfs::server {
@@ -28,6 +29,13 @@ constexpr int64_t kAcceptRetryMs = 50;
 bool is_drained_pipe(const std::string& file, const std::string& previous_file) {
   std::error_code ignored;
   return file == previous_file && std::filesystem::is_fifo(file, ignored);
+}
+
+// Command-line options and reloads change `server`, but not the instance's configuration.
+Result<void> check_secrets(const Instance& instance, const ServerConfig& server) {
+  Config config = instance.config();
+  config.server = server;
+  return check_secrets_not_served(config);
 }
 
 Result<std::shared_ptr<asio::ssl::context>> make_tls(const ServerConfig& config) {
@@ -94,6 +102,7 @@ struct HttpServer::Impl {
 
 Result<void> HttpServer::Impl::listen(bool accepts) {
   const ServerConfig& config = services.config;
+  if (auto apart = check_secrets(services.instance, config); !apart) return apart;
   auto tokens = TokenSet::load(config);
   if (!tokens) return std::unexpected(tokens.error());
   auto tls_context = make_tls(config);
@@ -266,6 +275,7 @@ void HttpServer::Impl::revoke(const std::vector<size_t>& callers) {
 Result<void> HttpServer::reload(const ServerConfig& config, std::string_view log_format) {
   Impl& server = *impl_;
   const ServerConfig& first = server.services.config;
+  if (auto apart = check_secrets(server.services.instance, config); !apart) return apart;
   const bool keeps_tokens = is_drained_pipe(config.tokens_file, first.tokens_file);
   Result<TokenSet> tokens = keeps_tokens ? Result<TokenSet>() : TokenSet::load(config);
   if (!tokens) return std::unexpected(tokens.error());

@@ -32,6 +32,9 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
              "/CN=localhost", "-keyout", tmp_path / f"{name}.key", "-out", tmp_path / f"{name}.pem"])
     (tmp_path / "tokens").write_text("operator-token-0123456789\n")
     (tmp_path / "short").write_text("short\n")
+    (tmp_path / "tree/tokens").symlink_to("../tokens")
+    (tmp_path / "tree/key").write_text((tmp_path / "a.key").read_text())
+    (tmp_path / "served.key").symlink_to("tree/key")
     valid = {"address": "127.0.0.1:0", "tokens_file": "tokens", "tls_certificate_file": "a.pem",
              "tls_key_file": "a.key"}
     assert ragfs("doctor", server=valid).returncode == 0
@@ -39,6 +42,8 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
         for key, sections in (
                 ("tokens_file", {"server": {**valid, "tokens_file": "missing"}}),
                 ("tokens", {"server": {**valid, "tokens_file": "short"}}),
+                ("tokens is inside the served", {"server": {**valid, "tokens_file": "tree/tokens"}}),
+                ("key is inside the served", {"server": {**valid, "tls_key_file": "served.key"}}),
                 ("tokens_env", {"server": {"tokens_env": "NOT_SET"}}),
                 ("tls_certificate_file", {"server": {**valid, "tls_certificate_file": "missing"}}),
                 ("tls_key_file", {"server": {**valid, "tls_key_file": "b.key"}}),
@@ -52,11 +57,12 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
             assert doctor.returncode == serve.returncode and key in doctor.stdout.partition("FAIL")[2], doctor
 
 
-def test_fails_for_a_cache_directory_in_the_tree(ragfs, tmp_path):
+def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
     (tmp_path / "tree/cache").mkdir()
     (tmp_path / "link").symlink_to("tree/cache")
-    doctor = ragfs("doctor", {"embedded": {"disk": {"directories": ["link"]}}})
-    assert doctor.returncode == 3 and "is inside the served directory" in doctor.stdout, doctor
+    for command in ("doctor", "serve", "ls"):
+        result = ragfs(command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"})
+        assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
     assert list((tmp_path / "tree/cache").iterdir()) == []
 
 
