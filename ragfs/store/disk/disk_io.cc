@@ -72,6 +72,10 @@ int DiskIo::open(const std::string& name, int flags, OwnedFd& fd) {
   const int opened = invoke(DiskOp::open, name, [&] {
     return files_.openat(directory_.get(), name.c_str(), flags | O_CLOEXEC | O_NOFOLLOW, 0600);
   });
+  // Creating a file fails in this way only if the directory was removed. No later write can succeed.
+  if (opened == -ENOENT && (flags & O_CREAT) != 0 && !name.contains('/')) {
+    fence_.fence("directory removed", DiskOp::open, ENOENT);
+  }
   if (opened < 0) return opened;
   fd = OwnedFd(files_, opened);
   return 0;
