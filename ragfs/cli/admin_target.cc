@@ -106,6 +106,13 @@ bool may_be_shared(const MountConfig& mount) {
   return mount.sql.backend != "sqlite" || std::filesystem::exists(mount.sql.db_path, error);
 }
 
+// Adds an S3 endpoint that came from the process's environment. It may be all that differs from the selected tree.
+std::string describe_storage(const RecordedMount& mount) {
+  if (!mount.identity.starts_with("s3:") || mount.detail.contains(" at ")) return mount.detail;
+  const std::string endpoint = mount.identity.substr(3, mount.identity.find('|') - 3);
+  return endpoint.empty() ? mount.detail : fmt::format("{} at {}", mount.detail, endpoint);
+}
+
 }  // namespace
 
 std::string AdminTarget::label() const { return fmt::format("process {} ({})", pid, escape_for_terminal(program)); }
@@ -187,8 +194,8 @@ ExitCode TargetFinder::report_none(std::string_view command) const {
   for (const ProcessRecord& process : others_) {
     for (const RecordedMount& mount : process.mounts) {
       if (mount.detail.empty() || mount.identity.empty() || listed++ >= kMaxListedMounts) continue;
-      hint += "\n  " +
-              escape_for_terminal(fmt::format("process {} ({}) serves {}", process.pid, process.program, mount.detail));
+      hint += "\n  " + escape_for_terminal(fmt::format("process {} ({}) serves {}", process.pid, process.program,
+                                                       describe_storage(mount)));
     }
   }
   const std::string message =

@@ -3,6 +3,7 @@
 // They keep no record of their progress. Every file is written atomically, and a repeated command finds the finished
 // files by looking at the target.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -338,6 +339,13 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
 }
 
 ExitCode run_export(Session& session, const TransferOptions& options) {
+  // Opening a mistyped SQLite file would create it, and an empty backup would be reported as a success.
+  if (!session.in_shell() && session.options().root.starts_with("sqlite:")) {
+    const Result<Config> config = session.load();
+    if (config && ::access(config->mounts.front().sql.db_path.c_str(), F_OK) != 0) {
+      return session.console().report("export", error_from_errno(errno, config->mounts.front().sql.db_path), "");
+    }
+  }
   return with_path(session, "export", options.path, [&](Instance& instance, const Context& base, PathView from) {
     const Context context = transfer_context(base);
     const Result<FileInfo> info = instance.fs().stat(context, from);

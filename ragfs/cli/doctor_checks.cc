@@ -140,10 +140,12 @@ void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] 
   }
 }
 
-void check_instance(Instance& instance, std::vector<Finding>& findings) {
+// `is_guest`: `cache.shared` was set by check_new_instance(), not by the user.
+void check_instance(Instance& instance, std::vector<Finding>& findings, bool is_guest = false) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
+    if (is_guest && warning.contains("other processes write it too")) continue;
     findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
@@ -157,6 +159,20 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     findings.push_back({"cache provider", "warning: " + warning});
   }
   check_disks(instance, findings);
+}
+
+bool uses_remote_cache(const CacheConfig& cache) {
+  return cache.enabled && cache.provider != "embedded" && cache.provider != "disabled";
+}
+
+// Opens a remote cache as `shared`, which claims no epoch. A claim would supersede a running server. The writer lock
+// does not prevent that if the server has `revalidate_ms` or runs on another host.
+void check_new_instance(Config config, std::vector<Finding>& findings) {
+  const bool is_guest = uses_remote_cache(config.cache) && !config.cache.shared;
+  if (is_guest) config.cache.shared = true;
+  const auto instance = Instance::open(config);
+  if (!instance) return findings.push_back(failure_finding("start", instance.error()));
+  check_instance(**instance, findings, is_guest);
 }
 
 Finding check_module() {
@@ -217,20 +233,10 @@ void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
   config.cache.shared = true;  // without the writer lock, claiming an epoch would supersede a running server
 }
 
-// Checks an instance that is not the session's. `is_served` is true if a running process serves the tree.
-void check_own_instance(Config config, bool is_served, std::vector<Finding>& findings) {
-  // With revalidate_ms, the writer lock admits a second process. Claiming an epoch would then supersede the first.
-  const auto is_revalidated = [](const MountConfig& mount) { return mount.revalidate_ms > 0; };
-  if (is_served && std::ranges::any_of(config.mounts, is_revalidated)) config.cache.shared = true;
-  const auto instance = Instance::open(config);
-  if (!instance) return findings.push_back(failure_finding("start", instance.error()));
-  check_instance(**instance, findings);
-}
-
-void check_openviking_storage(Config config, bool is_served, std::vector<Finding>& findings) {
+void check_openviking_storage(Config config, std::vector<Finding>& findings) {
   if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
   skip_unavailable_storage(config, findings);
-  if (check_backends(config, findings)) check_own_instance(std::move(config), is_served, findings);
+  if (check_backends(config, findings)) check_new_instance(std::move(config), findings);
 }
 
 // Also true if the file is invalid.
@@ -259,18 +265,18 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
     findings.push_back({"configuration", "warning: " + warning});
   }
   if (for_openviking) {
-    check_openviking_storage(*config, is_served, findings);
+    check_openviking_storage(*config, findings);
     return findings;
   }
   check_server_start(*config, is_served, findings);
   const bool may_open_cache = check_cache_settings(*config, findings);
   if (!check_backends(*config, findings) || !may_open_cache) return findings;
-  if (is_served) {
-    check_own_instance(*config, is_served, findings);
-  } else if (const Result<Instance*> instance = session.instance(); instance) {
-    check_instance(**instance, findings);
+  if (is_served || (uses_remote_cache(config->cache) && !session.in_shell())) {
+    check_new_instance(*config, findings);
   } else {
-    findings.push_back(failure_finding("start", instance.error()));
+    const Result<Instance*> instance = session.instance();
+    if (instance) check_instance(**instance, findings);
+    if (!instance) findings.push_back(failure_finding("start", instance.error()));
   }
   return findings;
 }

@@ -83,7 +83,12 @@ Result<Instance*> Session::instance() {
     if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
   }
   auto opened = Instance::open(*config);
-  if (!opened) return std::unexpected(opened.error());
+  if (!opened) {
+    constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key
+    std::string& message = opened.error().message;
+    if (!options_.root.empty() && message.starts_with(kMountKey)) message.replace(0, kMountKey.size(), "--root");
+    return std::unexpected(opened.error());
+  }
   instance_ = std::move(*opened);
   return instance_.get();
 }

@@ -135,6 +135,9 @@ Result<Json> admin_warm(const AdminCall& call) {
 Result<Json> admin_purge(const AdminCall& call) {
   const auto account = call.text("account");
   if (!account) return std::unexpected(account.error());
+  if (account->contains('/')) {
+    return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
+  }
   const auto erased = call.instance.purge_account(*account, call.ctx.deadline);
   if (!erased) return std::unexpected(erased.error());
   return Json{{"erased", *erased}};

@@ -26,7 +26,10 @@ std::string detail_of(const MountConfig& mount) {
                        mount.s3.endpoint.empty() ? "" : " at ", mount.s3.endpoint);
   }
   if (mount.type == "sqlfs" && mount.sql.backend != "sqlite") {
-    return fmt::format("{} {} at {}", mount.sql.backend, mount.sql.database, mount.sql.host);
+    const SqlSection& sql = mount.sql;
+    const bool is_default_port = sql.port == 0 || sql.port == (sql.backend == "postgresql" ? 5432 : 3306);
+    return fmt::format("{} {} at {}{}", sql.backend, sql.database, sql.host,
+                       is_default_port ? "" : fmt::format(" port {}", sql.port));
   }
   if (mount.type == "sqlfs") return mount.sql.db_path;
   if (mount.type == "queuefs") return mount.queue.in_redis ? "Redis" : mount.queue.db_path;

@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import socket
 import subprocess
 
 import pytest
 
-from support import BUILD, run
+import roots
+from support import BUILD, run, wait_until
 
 
 @pytest.fixture
@@ -64,6 +66,33 @@ def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
         result = ragfs(command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"})
         assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
     assert list((tmp_path / "tree/cache").iterdir()) == []
+
+
+def test_fails_for_a_removed_cache_directory(tmp_path):
+    tree = ("--root", roots.make_tree(tmp_path / "tree", {str(i): bytes(20_000) for i in range(100)}))
+    with roots.serving(*tree, "--cache-dir", tmp_path / "cache", "--cache-size", "1MiB") as (_, request):
+        shutil.rmtree(tmp_path / "cache")
+
+        def is_noticed():
+            for i in range(200):  # an object is written to the disk if it is read twice and then evicted
+                request(f"/api/v1/files?path=/{i // 2}")
+            return json.loads(request("/health"))["status"] == "degraded"
+
+        assert wait_until(is_noticed)
+        assert "directory removed" in roots.ragfs(*tree, "doctor", code=6).stdout
+        (tmp_path / "cache").mkdir()
+        roots.ragfs(*tree, "disk", "attach", tmp_path / "cache")
+        roots.ragfs(*tree, "doctor")
+
+
+def test_leaves_the_cache_of_a_server_alone(tmp_path, redis):
+    options = ("--root", roots.make_tree(tmp_path / "tree", {}), "--cache", redis.url)
+    with roots.serving(*options) as (_, request):
+        assert wait_until(lambda: json.loads(request("/api/v1/cache/stats"))["availability"] == "active")
+        [pointer] = redis.cli("keys", "*epoch*").split()
+        before = redis.cli("--no-raw", "get", pointer)
+        assert "stored and read back" in roots.ragfs(*options, "doctor").stdout
+        assert redis.cli("--no-raw", "get", pointer) == before
 
 
 def test_fails_for_a_cache_larger_than_memory(ragfs, redis):

@@ -151,6 +151,7 @@ def test_purge_and_disk_commands_need_no_downtime():
         for account in ("acme", "other"):
             read(server, f"/local/{account}/f")
             assert wait_until(lambda account=account: is_on_disk(account))
+        assert "not a path" in ragfs(*tree, "cache", "purge", "--account", "/acme").stderr
         assert reply(*tree, "cache", "purge", "--account", "acme")["erased"] >= 1
         assert not is_on_disk("acme") and read(server, "/local/acme/f") == "the secret of acme"
 

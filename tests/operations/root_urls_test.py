@@ -83,6 +83,20 @@ def test_cache_directory_survives_the_process(tmp_path):
     assert (result.stdout, result.stderr) == ("newer content", "")
 
 
+def test_mistyped_sqlite_file(tmp_path):
+    assert "typo.db" in ragfs("--root", "sqlite:typo.db", "export", "/", "backup", cwd=tmp_path, code=1).stderr
+    assert not list(tmp_path.iterdir())
+    assert "--root: database" in ragfs("--root", "sqlite:no/a.db", "ls", cwd=tmp_path, code=3).stderr
+
+
+@pytest.mark.integration
+def test_database_on_another_port_is_another_tree(postgresql):
+    root = database_url("postgres", postgresql)
+    with serving("--root", root) as (server, _), reserved_port() as port:
+        assert ragfs_json("--root", root, "stats")["process"]["pid"] == server.pid
+        ragfs("--root", database_url("postgres", {**postgresql, "port": port}), "cache", "off", code=6)
+
+
 def test_server_caches_in_redis_and_hides_its_password(tmp_path, redis):
     redis.require_password("hunter2/@")
     tree = make_tree(tmp_path / "tree", {"f": b"content"})
