@@ -9,7 +9,6 @@
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
-#include "ragfs/cache/recovery/state_dir.h"
 #include "ragfs/cli/module_probe.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/clock.h"
@@ -18,6 +17,7 @@
 #include "ragfs/runtime/factories.h"
 #include "ragfs/runtime/health_probe.h"
 #include "ragfs/runtime/health_rules.h"
+#include "ragfs/runtime/private_files.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {
@@ -104,29 +104,15 @@ void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
                       fmt::format("lower {}, or raise the memory limit", keys), ExitCode::config});
 }
 
-// Returns false if a cache directory is inside a mount, where clients could read and change the cached objects.
-bool check_cache_directories(const Config& config, std::vector<Finding>& findings) {
-  std::vector<std::string> directories;
-  if (config.cache.provider == "embedded") directories = config.cache.embedded.disk.directories;
-  if (config.cache.provider == "mooncake") directories.push_back(config.cache.mooncake.ssd_dir);
-  const size_t before = findings.size();
-  for (const std::string& directory : directories) {
-    for (const MountConfig& mount : config.mounts) {
-      if (mount.type != "localfs" || StateDir(directory).check_outside({mount.local_dir})) continue;
-      findings.push_back(
-          {"cache disk " + directory,
-           fmt::format("is inside the served directory {}, so clients can read and change its files", mount.local_dir),
-           "choose a cache directory outside all mounts", ExitCode::config});
-    }
-  }
-  return findings.size() == before;
-}
-
-// Returns false if the cache must not be opened, because that would create its files in a mount.
+// Returns false if the cache cannot be opened.
 bool check_cache_settings(const Config& config, std::vector<Finding>& findings) {
   if (!config.cache.enabled || config.cache.provider == "disabled") return true;
   check_memory(config.cache, findings);
-  return check_cache_directories(config, findings);
+  return std::ranges::all_of(config.mounts, [&](const MountConfig& mount) {
+    const Result<void> apart = check_cache_not_served(config.cache, mount);
+    if (!apart) findings.push_back(failure_finding("cache disk", apart.error()));
+    return apart.has_value();
+  });
 }
 
 // Runs the start-up of the HTTP server. It uses an instance without mounts, so it does not depend on the other checks.
@@ -154,10 +140,12 @@ void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] 
   }
 }
 
-void check_instance(Instance& instance, std::vector<Finding>& findings) {
+// `is_guest`: `cache.shared` was set by check_new_instance(), not by the user.
+void check_instance(Instance& instance, std::vector<Finding>& findings, bool is_guest = false) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
+    if (is_guest && warning.contains("other processes write it too")) continue;
     findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
@@ -171,6 +159,20 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     findings.push_back({"cache provider", "warning: " + warning});
   }
   check_disks(instance, findings);
+}
+
+bool uses_remote_cache(const CacheConfig& cache) {
+  return cache.enabled && cache.provider != "embedded" && cache.provider != "disabled";
+}
+
+// Opens a remote cache as `shared`, which claims no epoch. A claim would supersede a running server. The writer lock
+// does not prevent that if the server has `revalidate_ms` or runs on another host.
+void check_new_instance(Config config, std::vector<Finding>& findings) {
+  const bool is_guest = uses_remote_cache(config.cache) && !config.cache.shared;
+  if (is_guest) config.cache.shared = true;
+  const auto instance = Instance::open(config);
+  if (!instance) return findings.push_back(failure_finding("start", instance.error()));
+  check_instance(**instance, findings, is_guest);
 }
 
 Finding check_module() {
@@ -231,20 +233,10 @@ void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
   config.cache.shared = true;  // without the writer lock, claiming an epoch would supersede a running server
 }
 
-// Checks an instance that is not the session's. `is_served` is true if a running process serves the tree.
-void check_own_instance(Config config, bool is_served, std::vector<Finding>& findings) {
-  // With revalidate_ms, the writer lock admits a second process. Claiming an epoch would then supersede the first.
-  const auto is_revalidated = [](const MountConfig& mount) { return mount.revalidate_ms > 0; };
-  if (is_served && std::ranges::any_of(config.mounts, is_revalidated)) config.cache.shared = true;
-  const auto instance = Instance::open(config);
-  if (!instance) return findings.push_back(failure_finding("start", instance.error()));
-  check_instance(**instance, findings);
-}
-
-void check_openviking_storage(Config config, bool is_served, std::vector<Finding>& findings) {
+void check_openviking_storage(Config config, std::vector<Finding>& findings) {
   if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
   skip_unavailable_storage(config, findings);
-  if (check_backends(config, findings)) check_own_instance(std::move(config), is_served, findings);
+  if (check_backends(config, findings)) check_new_instance(std::move(config), findings);
 }
 
 // Also true if the file is invalid.
@@ -273,18 +265,18 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
     findings.push_back({"configuration", "warning: " + warning});
   }
   if (for_openviking) {
-    check_openviking_storage(*config, is_served, findings);
+    check_openviking_storage(*config, findings);
     return findings;
   }
   check_server_start(*config, is_served, findings);
   const bool may_open_cache = check_cache_settings(*config, findings);
   if (!check_backends(*config, findings) || !may_open_cache) return findings;
-  if (is_served) {
-    check_own_instance(*config, is_served, findings);
-  } else if (const Result<Instance*> instance = session.instance(); instance) {
-    check_instance(**instance, findings);
+  if (is_served || (uses_remote_cache(config->cache) && !session.in_shell())) {
+    check_new_instance(*config, findings);
   } else {
-    findings.push_back(failure_finding("start", instance.error()));
+    const Result<Instance*> instance = session.instance();
+    if (instance) check_instance(**instance, findings);
+    if (!instance) findings.push_back(failure_finding("start", instance.error()));
   }
   return findings;
 }

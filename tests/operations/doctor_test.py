@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import socket
 import subprocess
 
 import pytest
 
-from support import BUILD, run
+import roots
+from support import BUILD, run, wait_until
 
 
 @pytest.fixture
@@ -32,6 +34,9 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
              "/CN=localhost", "-keyout", tmp_path / f"{name}.key", "-out", tmp_path / f"{name}.pem"])
     (tmp_path / "tokens").write_text("operator-token-0123456789\n")
     (tmp_path / "short").write_text("short\n")
+    (tmp_path / "tree/tokens").symlink_to("../tokens")
+    (tmp_path / "tree/key").write_text((tmp_path / "a.key").read_text())
+    (tmp_path / "served.key").symlink_to("tree/key")
     valid = {"address": "127.0.0.1:0", "tokens_file": "tokens", "tls_certificate_file": "a.pem",
              "tls_key_file": "a.key"}
     assert ragfs("doctor", server=valid).returncode == 0
@@ -39,6 +44,8 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
         for key, sections in (
                 ("tokens_file", {"server": {**valid, "tokens_file": "missing"}}),
                 ("tokens", {"server": {**valid, "tokens_file": "short"}}),
+                ("tokens is inside the served", {"server": {**valid, "tokens_file": "tree/tokens"}}),
+                ("key is inside the served", {"server": {**valid, "tls_key_file": "served.key"}}),
                 ("tokens_env", {"server": {"tokens_env": "NOT_SET"}}),
                 ("tls_certificate_file", {"server": {**valid, "tls_certificate_file": "missing"}}),
                 ("tls_key_file", {"server": {**valid, "tls_key_file": "b.key"}}),
@@ -52,12 +59,40 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
             assert doctor.returncode == serve.returncode and key in doctor.stdout.partition("FAIL")[2], doctor
 
 
-def test_fails_for_a_cache_directory_in_the_tree(ragfs, tmp_path):
+def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
     (tmp_path / "tree/cache").mkdir()
     (tmp_path / "link").symlink_to("tree/cache")
-    doctor = ragfs("doctor", {"embedded": {"disk": {"directories": ["link"]}}})
-    assert doctor.returncode == 3 and "is inside the served directory" in doctor.stdout, doctor
+    for command in ("doctor", "serve", "ls"):
+        result = ragfs(command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"})
+        assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
     assert list((tmp_path / "tree/cache").iterdir()) == []
+
+
+def test_fails_for_a_removed_cache_directory(tmp_path):
+    tree = ("--root", roots.make_tree(tmp_path / "tree", {str(i): bytes(20_000) for i in range(100)}))
+    with roots.serving(*tree, "--cache-dir", tmp_path / "cache", "--cache-size", "1MiB") as (_, request):
+        shutil.rmtree(tmp_path / "cache")
+
+        def is_noticed():
+            for i in range(200):  # an object is written to the disk if it is read twice and then evicted
+                request(f"/api/v1/files?path=/{i // 2}")
+            return json.loads(request("/health"))["status"] == "degraded"
+
+        assert wait_until(is_noticed)
+        assert "directory removed" in roots.ragfs(*tree, "doctor", code=6).stdout
+        (tmp_path / "cache").mkdir()
+        roots.ragfs(*tree, "disk", "attach", tmp_path / "cache")
+        roots.ragfs(*tree, "doctor")
+
+
+def test_leaves_the_cache_of_a_server_alone(tmp_path, redis):
+    options = ("--root", roots.make_tree(tmp_path / "tree", {}), "--cache", redis.url)
+    with roots.serving(*options) as (_, request):
+        assert wait_until(lambda: json.loads(request("/api/v1/cache/stats"))["availability"] == "active")
+        [pointer] = redis.cli("keys", "*epoch*").split()
+        before = redis.cli("--no-raw", "get", pointer)
+        assert "stored and read back" in roots.ragfs(*options, "doctor").stdout
+        assert redis.cli("--no-raw", "get", pointer) == before
 
 
 def test_fails_for_a_cache_larger_than_memory(ragfs, redis):
