@@ -15,6 +15,10 @@ from support import ServerProcess, reserved_port, run
 class Database(dict):
     """The parameters of an sqlfs mount. `process` is the ServerProcess of the database."""
 
+    def __reduce__(self):
+        """Sends only the parameters to another process."""
+        return dict, (dict(self),)
+
 
 @contextlib.contextmanager
 def database_server(command: list, ready_check: list, stop_signal: int, **parameters):

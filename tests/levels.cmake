@@ -20,8 +20,10 @@ set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/seawe
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/seaweedfs")
 
-# Must run alone, because it checks a latency bound.
-set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
+# Must run alone, because it checks a latency bound, or because its mount namespace would keep the loop devices of other
+# tests mounted.
+set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)"
+           "^engines[.]CaseC08[.]FallsBackToSocket")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|store)[.]")

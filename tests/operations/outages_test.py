@@ -170,7 +170,6 @@ def test_local_directory():
 
 
 @pytest.mark.integration
-@pytest.mark.serial  # another test's mount namespace would keep the failed file system mounted
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop device requires root")
 def test_cache_disk():
     with LoopDisk("xfs") as disk:
