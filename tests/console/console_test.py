@@ -149,7 +149,7 @@ def open_unusual_files(browser, server):
     write_files(server.data / "odd", {f"{os.fsdecode(name)}/f.txt": name.hex() for name in ODD_NAMES})
     write_files(server.data / "many", {f"{number:04}": "" for number in range(300)})
     write_files(server.data, {"blob.bin": b"\x7fELF\0\1", "huge.log": "a line of the log, " * 20_000, "dot.gif": PIXEL,
-                              "deep.md": ">" * 500 + " bottom",
+                              "deep.md": ">" * 500 + " bottom", "word.txt": "word" * 1000,
                               "links.md": f"[a]: https://example.org/{'x' * 20_000}\n\n" + "[a], " * 2000})
     os.truncate(server.data / "huge.log", 1 << 33)
     server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
@@ -167,6 +167,9 @@ def open_unusual_files(browser, server):
                                      ("links.md", ".notice", "too complex")):
         open_path(browser, server, f"/local/{name}")
         browser.see(selector, expected)
+    open_path(browser, server, "/local/word.txt")
+    browser.see(".source", "word" * 1000)
+    assert browser.evaluate("document.querySelectorAll('.source wbr').length") > 1, "a long word is laid out in parts"
     open_path(browser, server, "/local/dot.gif")
     browser.wait(lambda: browser.evaluate("document.querySelector('.preview img')?.naturalWidth") == 1, "image")
     assert browser.evaluate("window.hacked") is None

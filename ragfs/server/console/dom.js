@@ -14,8 +14,14 @@ export function h(tag, attributes, ...children) {
 // Replaces the children of `element` and returns it.
 export function fill(element, ...children) {
   element.replaceChildren();
-  for (const child of children.flat(Infinity)) if (isPresent(child)) element.append(child);
+  for (const child of children.flat(Infinity)) if (isPresent(child)) element.append(...breakable(child));
   return element;
+}
+
+// Wrapping a word takes quadratic time, so a file that is one long word would freeze the tab.
+function breakable(child) {
+  if (typeof child !== "string" || child.length <= 500) return [child];
+  return child.match(/[^]{1,500}/gu).flatMap((part) => /[ \n]/.test(part) ? part : [part, h("wbr", {})]);
 }
 
 const isPresent = (value) => value !== false && value !== null && value !== undefined;
