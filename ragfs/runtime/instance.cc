@@ -158,6 +158,7 @@ Result<void> Instance::open_cache(const Config& config, const std::vector<Opened
 }
 
 Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::string>& warnings) {
+  if (auto apart = check_cache_not_served(config_.cache, *first.config); !apart) return apart;
   if (cache() != nullptr || first.backend->traits().control) return {};
   Config config = config_;
   config.cache.enabled = first.config->cache;

@@ -25,7 +25,7 @@ bool is_served_by(const MountConfig& mount, const std::string& host_path) {
 }  // namespace
 
 Result<void> check_cache_not_served(const CacheConfig& cache, const MountConfig& mount) {
-  if (!cache.enabled) return {};
+  // `cache.enabled` is ignored: in the Python module, a later mount starts the cache.
   std::vector<std::string> directories;
   if (cache.provider == "embedded") directories = cache.embedded.disk.directories;
   if (cache.provider == "mooncake") directories.push_back(cache.mooncake.ssd_dir);

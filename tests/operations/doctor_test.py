@@ -5,11 +5,13 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 
 import pytest
 
 import roots
 from support import BUILD, run, wait_until
+from workers import worker_env
 
 
 @pytest.fixture
@@ -65,6 +67,13 @@ def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
     for command in ("doctor", "serve", "ls"):
         result = ragfs(command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"})
         assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
+    cache = {"embedded": {"disk": {"directories": [f"{tmp_path}/link"]}}}
+    module = subprocess.run(
+        [sys.executable, "-c", "import ragfs_python as r; r.RAGFSBindingClient().mount('localfs', '/l', "
+                               f"{{'local_dir': '{tmp_path}/tree'}})"],
+        env={**os.environ, **worker_env(config="storage: " + json.dumps({"agfs": {"cache": cache}}))},
+        capture_output=True, text=True, check=False)
+    assert "is inside the served directory" in module.stderr, module
     assert list((tmp_path / "tree/cache").iterdir()) == []
 
 
