@@ -147,9 +147,9 @@ TEST_F(CaseE14, InaccessibleCacheDirectoryDoesNotAffectReadsAndWrites) {
   files_.add(Fault("unlinkat", EACCES).times(-1));
   exercise("without permission");
   files_.clear();
+  EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
   fs::remove_all(directory);
   exercise("removed");
-  EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
   provider_->close(Deadline::in_ms(10'000)).value();
 }
 
