@@ -97,8 +97,7 @@ struct MountConfig {
   QueueSection queue;                    // queuefs
   bool cache = true;                     // cache this mount
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
-  int64_t revalidate_ms = 0;             // revalidate older entries; 0 = only this process changes the backend
-  std::string warm = "verify";           // after a warm start: verify (revalidate each entry once), trust
+  int64_t revalidate_ms = 60'000;        // revalidate entries of this age, for changes made outside RAGFS
   bool cached_walks = true;              // tree and glob use cached listings
   std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
 
@@ -188,6 +187,15 @@ struct RedisSection {
   bool tls_insecure_skip_verify = false;
 };
 
+// How processes on several hosts announce their mutations to each other (docs/consistency.md).
+struct CoordinationSection {
+  // The server of the invalidation log. Only the fields that describe a connection are used. Without endpoints,
+  // CacheConfig::redis is used if the provider is redis.
+  RedisSection redis{.endpoints = {}};
+  int64_t read_lease_ms = 10;
+  bool single_host = false;  // cache fully even if the backend cannot store the epoch record
+};
+
 // The Mooncake provider (docs/engines.md).
 struct MooncakeSection {
   std::string client = "wheel";       // wheel (the Python package), library (libmooncake_store)
@@ -202,10 +210,8 @@ struct MooncakeSection {
   uint64_t local_buffer_size = 128ULL << 20;    // bytes
   int64_t replica_num = 2;
   std::string preferred_segment;
-  std::string pin = "soft";  // preferred objects: none, soft, hard
-  std::string ssd_dir;       // "" = this process's segment does not offload to an SSD
-  // Some segment of the cluster offloads to an SSD, so erased objects can reappear. Implied by ssd_dir.
-  bool may_resurrect = false;
+  std::string pin = "soft";              // preferred objects: none, soft, hard
+  std::string ssd_dir;                   // "" = this process's segment does not offload to an SSD
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
@@ -248,7 +254,7 @@ struct CacheConfig {
   int64_t sdk_concurrency = 16;                 // concurrent calls into the provider's SDK
   std::string name_space = "openviking";
   std::string state_dir;             // "" = $XDG_STATE_HOME/ragfs/<namespace>
-  bool shared = false;               // other caching processes write the same files
+  bool shared = false;               // revalidate every hit, because other programs write the same files
   std::string inherited = "verify";  // entries of earlier epochs, as after a crash: verify (revalidate once), discard
   uint64_t max_file_size_bytes = 1ULL << 20;
   uint64_t max_listing_bytes = 1ULL << 20;
@@ -268,6 +274,7 @@ struct CacheConfig {
   int64_t default_ttl_seconds = 0;
   std::string verify_dram = "sample";  // checksum test of memory hits: off, sample, always
   int64_t verify_sample = 0;           // compare one in this many hits with the backend; 0 = off
+  CoordinationSection coordination;
   EmbeddedSection embedded;
   RedisSection redis;
   MooncakeSection mooncake;
@@ -277,6 +284,8 @@ struct CacheConfig {
   // These return the provider's override if it is set, else the value above, else the provider's default.
   int64_t effective_operation_timeout_ms() const;
   int64_t effective_ttl_seconds() const;
+  // Returns the server of the invalidation log, or nullptr if there is none. The result points into this object.
+  const RedisSection* coordination_redis() const;
 };
 
 // The source of the root key. If no field is set, files are stored unencrypted.
@@ -369,7 +378,7 @@ struct Config {
   // Errors: config, with one line for each problem.
   Result<void> validate() const;
 
-  // Mounts the local `directory` at "/" with the embedded cache. External changes become visible within one second.
+  // Mounts the local `directory` at "/" with the embedded cache.
   static Config for_root(const std::string& directory);
 };
 

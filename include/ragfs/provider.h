@@ -31,14 +31,13 @@ namespace ragfs {
 
 // The optional features and the limits of a provider. The cache never selects behaviour by the provider's name.
 struct ProviderCapabilities {
-  bool native_ttl = false;     // the store enforces PutOptions::ttl_ms; RAGFS also checks expiry on every read
-  bool batch_get = false;      // get_many() is cheaper than single gets
-  bool batch_put = false;      // put_many() and erase_many() are cheaper than single calls
-  uint32_t atomic_put = 0;     // maximum number of items in put_atomic(); 0 = not supported
-  bool by_hash = false;        // get_by_hash() is supported
-  bool zero_copy = false;      // get() returns the stored buffer itself, so Bytes::user_data() persists with the object
-  bool may_resurrect = false;  // an erased or overwritten value can reappear without a change of incarnation()
-  bool enumerates = false;     // erase_if() is supported
+  bool native_ttl = false;  // the store enforces PutOptions::ttl_ms; RAGFS also checks expiry on every read
+  bool batch_get = false;   // get_many() is cheaper than single gets
+  bool batch_put = false;   // put_many() and erase_many() are cheaper than single calls
+  uint32_t atomic_put = 0;  // maximum number of items in put_atomic(); 0 = not supported
+  bool by_hash = false;     // get_by_hash() is supported
+  bool zero_copy = false;   // get() returns the stored buffer itself, so Bytes::user_data() persists with the object
+  bool enumerates = false;  // erase_if() is supported
   bool outlives_process = true;  // stored objects may still exist after this process restarts
   size_t max_value_bytes = SIZE_MAX;
   size_t max_batch_keys = 1000;
@@ -176,21 +175,6 @@ class CacheProvider {
 
   // Checks that the store is reachable and working. Must be cheap enough for periodic probes.
   virtual Result<void> health(Deadline deadline) = 0;
-  // An opaque ID of the store's state. It must change whenever acknowledged puts or erases may have been lost, for
-  // example after a restart or a failover.
-  virtual std::string incarnation() const = 0;
-  // Returns true while the store is reached through a proxy that hides restarts and failovers. The effect is that of
-  // `may_resurrect`, but a provider learns it only by connecting. incarnation() must change when the result does.
-  virtual bool is_behind_proxy() const { return false; }
-  // Sets the only listener for changes of incarnation(); an empty function removes it. The provider must call it before
-  // returning any result from the new incarnation. Returns after the previous listener has finished running.
-  // Needed only for stores outside this process; the default never calls the listener.
-  // NOLINTNEXTLINE(performance-unnecessary-value-param): overrides store the function
-  virtual void watch_incarnation(std::function<void()> /*changed*/) {}
-  // Like watch_incarnation(), for a store that is reachable again with the same incarnation. Other processes may have
-  // written to it during the outage.
-  // NOLINTNEXTLINE(performance-unnecessary-value-param): overrides store the function
-  virtual void watch_reconnect(std::function<void()> /*reconnected*/) {}
   // Problems with the store's configuration, one sentence each, for `ragfs doctor`.
   virtual std::vector<std::string> warnings(Deadline /*deadline*/) { return {}; }
   virtual std::vector<ProviderMetric> metrics() const { return {}; }
