@@ -49,7 +49,6 @@ ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ra
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot
               DEPS ragfs_locks)
-ragfs_library(cache_recovery ragfs/cache/recovery PROFILE cold DEPS ragfs_cache)
 
 ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
 ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
@@ -69,7 +68,7 @@ if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
 ragfs_library(runtime ragfs/runtime PROFILE cold
-              DEPS ragfs_config ragfs_cache_recovery ragfs_encryption ragfs_locks_redis
+              DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_locks_redis
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
@@ -92,7 +91,7 @@ add_executable(ragfs-engine-host plugins/host/main.cc)
 target_link_libraries(ragfs-engine-host PRIVATE ragfs_plugin_host)
 
 ragfs_library(scripted_provider tests/support/scripted DEPS ragfs_cache)
-ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache_recovery ragfs_backends_local ragfs_backends_mem
+ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache ragfs_backends_local ragfs_backends_mem
               ragfs_backends_sql ragfs_providers_embedded ragfs_scripted_provider)
 add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
 target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)

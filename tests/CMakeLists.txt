@@ -40,7 +40,7 @@ ragfs_test(base FOLDERS ragfs/base)
 ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks)
 ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
 ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
-ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache_recovery)
+ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache)
 ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_tiering)
 ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/support/scripted
            DEPS ragfs_runtime ragfs_scripted_provider)
@@ -50,7 +50,7 @@ ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_open
 ragfs_test(openviking FOLDERS openviking/provider SOURCES ../openviking/provider/library.cc
            DEPS ragfs_openviking_provider ragfs_test_servers RUNS ragfs-engine-host)
 
-ragfs_library(model tests/model PROFILE hot DEPS ragfs_cache ragfs_rule_catalog)
+ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
 ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
 ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_stress)

@@ -9,7 +9,7 @@
 #include "openviking/provider/redis_commands.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/random.h"
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/providers/disabled/disabled_provider.h"

@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 
 namespace ragfs {
 namespace {

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 

@@ -45,7 +45,6 @@ TEST_F(StressTool, RunsRestartSetting) {
   const auto run = nlohmann::json::parse(outcome.out).at("runs")[0];
   EXPECT_GE(run.at("processes"), 8);
   EXPECT_GT(run.at("killed"), 0);
-  EXPECT_GT(run.at("warm"), 0);
   dir_.write("tree/kept.md", "kept");
   dir_.write("ragfs.yaml", "storage:\n  agfs:\n    mounts:\n      - {path: /local, type: localfs, local_dir: tree}\n");
   const Outcome rejected = ragfs_stress({"-c", dir_.file("ragfs.yaml"), "--mount", "/local", "--setting", "restarts"});
@@ -62,7 +61,7 @@ TEST_F(StressTool, RejectsUnknownProviderBeforeRunning) {
 }
 
 TEST_F(StressTool, ReplaysScriptOrReportsInvalidLine) {
-  const std::string script = source_file("tests/coherence/scripts/near_erase.script");
+  const std::string script = source_file("tests/coherence/scripts/stamp_check.script");
   const Outcome outcome = ragfs_stress({"--script", script});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no violations")) << outcome.out;

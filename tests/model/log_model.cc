@@ -4,7 +4,7 @@
 
 namespace ragfs::model::multi_writer {
 
-LogModel::LogModel(const Scenario& scenario, Rule disabled)
+LogModel::LogModel(const Scenario& scenario, std::optional<Rule> disabled)
     : scenario_(scenario),
       disabled_(disabled),
       has_foreign_writer_(std::ranges::count(scenario.mutations, Route::kForeign, &Mutation::route) > 0) {}

@@ -1,4 +1,4 @@
-// LogModel: the transition relation of the invalidation-log protocol (docs/proposals/multi-writer.md).
+// LogModel: the transition relation of the invalidation-log protocol.
 //
 // The actors are one caching node (log_node_steps.cc), up to three writers (log_writer_steps.cc), and the log servers,
 // the epoch record and other nodes (log_environment_steps.cc). Any actor may pause between any two steps.
@@ -10,6 +10,7 @@
 // Thread safety: not thread-safe.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -26,7 +27,7 @@ class LogModel {
   using State = multi_writer::State;
 
   // `scenario` must outlive the model.
-  LogModel(const Scenario& scenario, Rule disabled);
+  LogModel(const Scenario& scenario, std::optional<Rule> disabled);
 
   // For BreadthFirstSearch.
   std::vector<State> initial_states() const;
@@ -93,7 +94,7 @@ class LogModel {
   void restart_node(const State& from);
 
   const Scenario& scenario_;
-  const Rule disabled_;
+  const std::optional<Rule> disabled_;
   const bool has_foreign_writer_;  // only then are presence locks modelled
   SuccessorList<State>* out_ = nullptr;
   Byte served_ = 0;

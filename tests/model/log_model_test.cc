@@ -1,22 +1,25 @@
-// Model-checks the proposed invalidation-log protocol: each scenario with all rules, and each rule disabled.
+// Model-checks the invalidation-log protocol: each scenario with all rules, and each rule disabled.
 //
-// The tables of docs/proposals/multi-writer.md must show the results. RAGFS_MODEL_TRACE=1 prints the traces of expected
+// Tables in docs/ must show the results. RAGFS_MODEL_TRACE=1 prints the traces of expected
 // stale reads. Under a sanitizer, searches stop early.
 #include "tests/model/log_model.h"
 
+#include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <string>
 
 #include <gtest/gtest.h>
 
 #include "tests/support/build_paths.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs::model::multi_writer {
 
 // For GoogleTest.
 void PrintTo(const Scenario& scenario, std::ostream* out) { *out << scenario.name; }
-void PrintTo(const Experiment& experiment, std::ostream* out) { *out << experiment.name; }
+void PrintTo(const Experiment& experiment, std::ostream* out) { *out << rule_info(experiment.rule).name; }
 
 namespace {
 
@@ -33,12 +36,14 @@ std::string trace_text(const SearchResult& result) {
 
 void expect_row(std::string_view name, const std::string& ending) {
   const std::string start = fmt::format("| `{}` |", name);
-  std::ifstream proposal(source_file("docs/proposals/multi-writer.md"));
-  bool found = false;
-  for (std::string line; !found && std::getline(proposal, line);) {
-    found = line.starts_with(start) && line.ends_with(ending);
+  for (const auto& file : std::filesystem::recursive_directory_iterator(source_file("docs"))) {
+    if (file.path().extension() != ".md") continue;
+    std::ifstream page(file.path());
+    for (std::string line; std::getline(page, line);) {
+      if (line.starts_with(start) && line.ends_with(ending)) return;
+    }
   }
-  EXPECT_TRUE(found) << "docs/proposals/multi-writer.md needs the row\n" << start << " ... " << ending;
+  ADD_FAILURE() << "the documents need the row\n" << start << " ... " << ending;
 }
 
 std::vector<Scenario> scenarios_of_level(bool full) {
@@ -49,13 +54,13 @@ std::vector<Scenario> scenarios_of_level(bool full) {
   return selected;
 }
 
-constexpr auto kByName = [](const auto& info) { return std::string(info.param.name); };
+constexpr auto kByName = [](const auto& info) { return testing::PrintToString(info.param); };
 
 class LogScenario : public testing::TestWithParam<Scenario> {};
 
 TEST_P(LogScenario, ServesFromTheCacheAndIsNeverStale) {
   const Scenario& scenario = GetParam();
-  LogModel model(scenario, Rule::kNone);
+  LogModel model(scenario, std::nullopt);
   const SearchResult result = BreadthFirstSearch(model).run(state_limit());
   if (stopped_early(result)) return;
   ASSERT_EQ(result.verdict, Verdict::kSafe) << trace_text(result);
@@ -75,14 +80,14 @@ TEST_P(LogRule, IsNeeded) {
   if (stopped_early(result)) return;
   ASSERT_EQ(result.verdict, Verdict::kStale);
   if (std::getenv("RAGFS_MODEL_TRACE") != nullptr) fmt::print("{}", trace_text(result));
-  expect_row(experiment.name, fmt::format("| {} | {} |", experiment.scenario, result.depth));
+  expect_row(rule_info(experiment.rule).name, fmt::format("| {} | {} |", experiment.scenario, result.depth));
 }
 
 INSTANTIATE_TEST_SUITE_P(Quick, LogRule, testing::ValuesIn(experiments().begin(), experiments().end()), kByName);
 
 TEST(LogRules, EachHasAnExperiment) {
-  ASSERT_EQ(experiments().size() + 1, static_cast<size_t>(Rule::kCount));
-  for (size_t i = 0; i < experiments().size(); ++i) EXPECT_EQ(experiments()[i].rule, static_cast<Rule>(i + 1));
+  ASSERT_EQ(std::ssize(experiments()), std::ranges::count_if(rules(), is_modelled, &RuleInfo::rule));
+  for (size_t i = 0; i < experiments().size(); ++i) EXPECT_EQ(experiments()[i].rule, static_cast<Rule>(i));
 }
 
 }  // namespace

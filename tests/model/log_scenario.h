@@ -1,4 +1,4 @@
-// The rules and scenarios of the model of the invalidation log (docs/proposals/multi-writer.md).
+// The scenarios of the model of the invalidation log.
 //
 // A scenario observes one cache key. It lists the mutations, one per writer, and bounds the faults.
 // Thread safety: the functions may be called from any thread.
@@ -9,52 +9,11 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/coordination/rules.h"
+
 namespace ragfs::model::multi_writer {
 
 using Byte = uint8_t;
-
-// The proposal states each rule.
-enum class Rule : Byte {
-  kNone,  // disables nothing
-  // Writers
-  kCommitWait,
-  kWaitAgain,
-  kWriterChecksEpoch,
-  kParentListing,
-  kWriteThroughAlone,
-  kWriteThroughSameEpoch,
-  kWriteThroughNoMark,
-  // Readers
-  kReadLease,
-  kLeaseFromSend,
-  kBypassOpenIntent,
-  kStampCheck,
-  kSubtreeCheck,
-  kBothRecords,
-  kStampBeforeRead,
-  kJoinChecksRecords,
-  kNoHitWithoutLog,
-  kNoJoinWithoutLog,
-  // The log
-  kExpiryInLog,
-  kExpiryInvalidates,
-  kGapRaisesFloor,
-  kGapLearnsIntents,
-  kLogId,
-  kLogIncarnation,
-  // The epoch record
-  kEpochWait,
-  kReaderChecksEpoch,
-  kActiveEpochOnly,
-  kEntryEpoch,
-  kNoLeaseWithoutRecord,
-  // Presence locks and outside changes
-  kLockBeforeProbe,
-  kForeignWriterWaits,
-  kLapseRaisesFloor,
-  kFreshPosition,
-  kCount,
-};
 
 // The things that log entries name, as bits of a set. The tree has a directory d with the children p and q.
 inline constexpr Byte kFileP = 1;
@@ -125,14 +84,13 @@ struct Scenario {
 // Disabling `rule` must produce a stale read in `scenario`.
 struct Experiment {
   Rule rule;
-  std::string_view name;
   std::string_view scenario;
 };
 
 std::span<const Scenario> scenarios();
 // The scenario must exist.
 const Scenario& find_scenario(std::string_view name);
-// One per rule, in the order of the enum.
+// One per modelled rule, in the order of the enum.
 std::span<const Experiment> experiments();
 
 }  // namespace ragfs::model::multi_writer

@@ -15,7 +15,7 @@
 namespace ragfs::engine_test {
 namespace {
 
-using redis_test::expect_new_epoch;
+using redis_test::expect_recovery;
 using redis_test::OutageRun;
 using redis_test::repeated;
 using redis_test::run_workload_for;
@@ -23,13 +23,13 @@ using stress::Stack;
 
 class MooncakeCoherence : public ::testing::TestWithParam<bool> {
  protected:
-  uint64_t run(const std::shared_ptr<CacheProvider>& provider, const std::function<void(Stack&)>& inject_fault,
-               int64_t default_ttl_ms = 0) {
-    return OutageRun{.provider = provider,
-                     .near_tier = GetParam(),
-                     .inject_fault = inject_fault,
-                     .operation_timeout_ms = 200,
-                     .default_ttl_ms = default_ttl_ms}
+  void run(const std::shared_ptr<CacheProvider>& provider, const std::function<void(Stack&)>& inject_fault,
+           int64_t default_ttl_ms = 0) {
+    OutageRun{.provider = provider,
+              .near_tier = GetParam(),
+              .inject_fault = inject_fault,
+              .operation_timeout_ms = 200,
+              .default_ttl_ms = default_ttl_ms}
         .run();
   }
   static std::shared_ptr<CacheProvider> provider_for(engine::EngineConfig config) {
@@ -51,14 +51,13 @@ TEST_P(MooncakeCoherence, MasterIsSuspendedAndResumed) {
 
 TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
   MooncakeCluster cluster;
-  const uint64_t epochs = run(provider_for(cluster.config()), [&](Stack& stack) {
-    expect_new_epoch(stack, [&] {
+  run(provider_for(cluster.config()), [&](Stack& stack) {
+    expect_recovery(stack, [&] {
       cluster.kill();
       run_workload_for(300);
       cluster.start();
     });
   });
-  EXPECT_GE(epochs, 1U);
 }
 
 // The provider's host owns the only segment.
@@ -73,14 +72,11 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
   });
 }
 
-// When the owner of an SSD restarts, erased objects reappear. So does the incarnation key, which means that the
-// provider cannot detect the restart.
+// When the owner of an SSD restarts, erased objects reappear.
 class MooncakeWithSsd {
  public:
   MooncakeWithSsd() : owner_(engine::EngineProvider::create(cluster_.config_with_ssd()).value()) {
-    engine::EngineConfig config = cluster_.config(0);
-    config.options.emplace_back("may_resurrect=1");
-    provider_ = engine::EngineProvider::create(std::move(config)).value();
+    provider_ = engine::EngineProvider::create(cluster_.config(0)).value();
     for (int i = 0; i < 100; ++i) markers_.emplace_back("marker:" + std::to_string(i));
   }
   const std::shared_ptr<CacheProvider>& provider() const { return provider_; }

@@ -65,8 +65,8 @@ TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled) {
   config.start_wait_ms = 20'000;
   const std::shared_ptr<CacheProvider> provider = EngineProvider::create(std::move(config)).value();
   redis_test::OutageRun outage{.provider = provider, .operation_timeout_ms = 200};
-  outage.inject_fault = [&](stress::Stack& stack) { redis_test::expect_new_epoch(stack, [&] { second_->kill(); }); };
-  EXPECT_GE(outage.run(), 1U);
+  outage.inject_fault = [&](stress::Stack& stack) { redis_test::expect_recovery(stack, [&] { second_->kill(); }); };
+  outage.run();
 }
 
 }  // namespace

@@ -12,7 +12,7 @@
 namespace ragfs::engine_test {
 namespace {
 
-using redis_test::expect_new_epoch;
+using redis_test::expect_recovery;
 using redis_test::OutageRun;
 using redis_test::repeated;
 using redis_test::run_workload_for;
@@ -25,9 +25,8 @@ class YuanrongCoherence : public ::testing::TestWithParam<bool> {
     worker_ = std::make_unique<YuanrongWorker>();
     provider_ = engine::EngineProvider::create(worker_->config()).value();
   }
-  uint64_t run(const std::function<void(Stack&)>& inject_fault) {
-    return OutageRun{
-        .provider = provider_, .near_tier = GetParam(), .inject_fault = inject_fault, .operation_timeout_ms = 200}
+  void run(const std::function<void(Stack&)>& inject_fault) {
+    OutageRun{.provider = provider_, .near_tier = GetParam(), .inject_fault = inject_fault, .operation_timeout_ms = 200}
         .run();
   }
 
@@ -48,26 +47,24 @@ TEST_P(YuanrongCoherence, WorkerIsSuspendedAndResumed) {
 
 TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
   const int times = repeated(1, 3);
-  const uint64_t epochs = run([&](Stack& stack) {
+  run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {
-      expect_new_epoch(stack, [&] {
+      expect_recovery(stack, [&] {
         worker_->kill();
         run_workload_for(100);
         worker_->start();
       });
     }
   });
-  EXPECT_GE(epochs, static_cast<uint64_t>(times));
 }
 
 TEST_P(YuanrongCoherence, HostIsKilled) {
   const int times = repeated(2, 5);
-  const uint64_t epochs = run([&](Stack& stack) {
+  run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {
-      expect_new_epoch(stack, [&] { signal_host(*provider_, SIGKILL); });
+      expect_recovery(stack, [&] { signal_host(*provider_, SIGKILL); });
     }
   });
-  EXPECT_GE(epochs, static_cast<uint64_t>(times));
 }
 
 // Unrelated values evict all cached objects.

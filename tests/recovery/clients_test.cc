@@ -1,9 +1,10 @@
-// Several writers (docs/design.md, section 3.9): clients in one process, separate processes, and children of fork().
+// Several writers: clients in one process, separate processes, and children of fork().
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <fstream>
+#include <ostream>
 
 #include "tests/recovery/instance_fixture.h"
 
@@ -30,12 +31,12 @@ TEST_F(Clients, InOneProcessSeeEachOthersWrites) {
     for (Instance* reader : {one.get(), other.get(), without.get()}) EXPECT_EQ(read(*reader, "/f"), text);
   }
   EXPECT_TRUE(close(*one));
-  EXPECT_TRUE(hits(*other, "/f")) << "the cache stays open until the last client closes";
+  EXPECT_TRUE(hits_eventually(*other, "/f")) << "the cache stays open until the last client closes";
   EXPECT_EQ(write(*other, "/f", "after"), "");
   EXPECT_EQ(read(*without, "/f"), "after");
 }
 
-// The two mounts use different cache keys for the same file, so neither is cached while both exist.
+// The two mounts use different cache keys for the same file, and different logs.
 TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
   std::filesystem::create_directories(root + "/files/sub/deep");
   const auto listed = [](Instance& instance, std::string_view path) {
@@ -51,13 +52,10 @@ TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
     const std::string in_first = inner_first ? "/f" : "/sub/f";
     const std::string in_second = inner_first ? "/sub/f" : "/f";
     EXPECT_EQ(read(*first, in_first), "old");
-    EXPECT_TRUE(hits(*first, in_first));
+    EXPECT_TRUE(hits_eventually(*first, in_first));
     {
       auto second = open(config());
       ASSERT_TRUE(second);
-      ASSERT_EQ(second->warnings().size(), 1U);
-      EXPECT_NE(second->warnings()[0].find("overlaps a mount of another client"), std::string::npos)
-          << second->warnings()[0];
       for (int round = 0; round < 3; ++round) {
         const std::string text = std::to_string(round);
         EXPECT_EQ(write(round == 1 ? *first : *second, round == 1 ? in_first : in_second, text), "");
@@ -71,7 +69,7 @@ TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
       EXPECT_TRUE(close(*second));
     }
     EXPECT_EQ(read(*first, in_first), "2") << "the earlier entry must be invalid";
-    EXPECT_TRUE(hits(*first, in_first)) << "caching resumes after the other client closes";
+    EXPECT_TRUE(hits_eventually(*first, in_first)) << "caching resumes after the other client closes";
     std::filesystem::remove(root + "/files/sub/new");
   }
 }
@@ -100,61 +98,28 @@ TEST_F(Clients, RemountedDirectorySeesWritesMadeThroughItsParent) {
   EXPECT_EQ(inner_reads(), "new");
 }
 
-TEST_F(Clients, SecondProcessWithANestedRootIsReadOnly) {
-  std::filesystem::create_directories(root + "/files/sub");
-  put("sub/f", "old");
-  for (const bool inner_first : {false, true}) {
-    shown = inner_first ? "/sub" : "";
-    const Config of_first = config();
-    Child first([&](Child& self) {
-      auto instance = open(of_first);
-      const std::string path = inner_first ? "/f" : "/sub/f";
-      const bool good = instance && read(*instance, path) == backend_content("sub/f") && hits(*instance, path);
-      self.notify_parent();
-      self.wait_for_parent();
-      return good && read(*instance, path) == backend_content("sub/f") && close(*instance) ? 0 : 1;
-    });
-    ASSERT_TRUE(first.wait_for_notification());
-    shown = inner_first ? "" : "/sub";
-    for (const char* cache : {"", "      enabled: false\n"}) {
-      auto second = open(config(cache));
-      ASSERT_TRUE(second);
-      const std::string lock_error = write(*second, inner_first ? "/sub/f" : "/f", "behind its back");
-      EXPECT_NE(lock_error.find("pid " + std::to_string(first.pid())), std::string::npos) << lock_error;
-    }
-    first.resume();
-    EXPECT_EQ(first.wait(), 0);
-  }
-}
-
-TEST_F(Clients, ChildOfAnUncachedProcessMayWrite) {
-  Child newcomer([&](Child& self) {  // fork before any thread starts
-    self.wait_for_parent();
-    auto late = open(config());
-    const bool warned = late && late->warnings().size() == 1 &&
-                        late->warnings()[0].find("other processes write it too") != std::string::npos;
-    return warned && read(*late, "/f") == "by the child" ? 0 : 1;
-  });
-  auto instance = open(config("      enabled: false\n"));
-  ASSERT_TRUE(instance);
-  Child child([&](Child& self) {
-    bool good = write(*instance, "/f", "by the child").empty() && read(*instance, "/f") == "by the child";
-    good = good && instance->fs().rename(Context(), *Path::parse("/g"), *Path::parse("/h")).has_value();
+TEST_F(Clients, ChildOfAnUncachedProcessAnnouncesItsWrites) {
+  Child reader([&](Child& self) {  // fork before any thread starts
+    auto caching = open(config());
+    const bool cached = caching && hits_eventually(*caching, "/f") && hits_eventually(*caching, "/g");
     self.notify_parent();
     self.wait_for_parent();
-    return good ? 0 : 1;
+    return cached && read(*caching, "/f") == "by the child" && read(*caching, "/g") == "<not_found>" ? 0 : 1;
   });
-  ASSERT_TRUE(child.wait_for_notification());
-  EXPECT_TRUE(close(*instance));
-  instance.reset();
-  newcomer.resume();
-  EXPECT_EQ(newcomer.wait(), 0) << "the child has a lock of its own";
-  child.resume();
+  ASSERT_TRUE(reader.wait_for_notification());
+  auto instance = open(config("      enabled: false\n"));
+  ASSERT_TRUE(instance);
+  Child child([&](Child&) {
+    const bool wrote = write(*instance, "/f", "by the child").empty() && read(*instance, "/f") == "by the child";
+    return wrote && instance->fs().rename(Context(), *Path::parse("/g"), *Path::parse("/h")) ? 0 : 1;
+  });
   EXPECT_EQ(child.wait(), 0);
+  reader.resume();
+  EXPECT_EQ(reader.wait(), 0);
 }
 
-// The namespaces have separate caches but use the same locks.
-TEST_F(Clients, AnotherNamespaceOnTheSameFilesIsReadOnly) {
+// The namespaces have separate caches and logs.
+TEST_F(Clients, OfTwoNamespacesOnTheSameFilesSeeEachOthersWrites) {
   ASSERT_EQ(::setenv("XDG_STATE_HOME", (root + "/home").c_str(), 1), 0);
   state = "''";
   auto one = open(config());
@@ -162,7 +127,9 @@ TEST_F(Clients, AnotherNamespaceOnTheSameFilesIsReadOnly) {
   EXPECT_EQ(read(*one, "/f"), "old");
   auto other = open(config("      namespace: mine\n"));
   ASSERT_TRUE(other);
-  EXPECT_NE(write(*other, "/f", "behind its back").find("holds these files"), std::string::npos);
+  EXPECT_EQ(write(*other, "/f", "by the other"), "");
+  EXPECT_EQ(read(*one, "/f"), "by the other");
+  EXPECT_EQ(read(*other, "/f"), "by the other");
   EXPECT_EQ(write(*one, "/f", "new"), "");
   EXPECT_EQ(read(*other, "/f"), "new");
 }
@@ -179,156 +146,89 @@ TEST_F(Clients, ErrorNamesTheConflictingSetting) {
   EXPECT_TRUE(Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"))) << "the first client is gone";
 }
 
-TEST_F(Clients, SecondProcessIsReadOnlyAndLearnsTheHolder) {
+// The settings of one of two processes.
+struct Peer {
+  const char* cache = "";
+  bool nested = false;  // mounts the directory that contains the file, instead of its parent
+  bool has_hits = true;
+
+  std::string file() const { return nested ? "/f" : "/sub/f"; }
+};
+struct PeerPair {
+  const char* name;
+  Peer first;
+  Peer second;
+};
+void PrintTo(const PeerPair& pair, std::ostream* out) { *out << pair.name; }
+
+constexpr Peer kUncachedPeer{.cache = "      enabled: false\n", .has_hits = false};
+constexpr Peer kSharedPeer{.cache = "      shared: true\n"};
+
+class TwoProcesses : public InstanceFixture, public ::testing::WithParamInterface<PeerPair> {
+ protected:
+  // Returns nullptr unless the file is read correctly, and from the cache if there is one.
+  std::unique_ptr<Instance> open_and_read(const Peer& peer) {
+    shown = peer.nested ? "/sub" : "";
+    auto instance = open(config(peer.cache));
+    if (!instance || read(*instance, peer.file()) != "old") return nullptr;
+    return !peer.has_hits || hits_eventually(*instance, peer.file()) ? std::move(instance) : nullptr;
+  }
+};
+
+TEST_P(TwoProcesses, SeeEachOthersWritesAtTheNextRead) {
+  const PeerPair& pair = GetParam();
+  std::filesystem::create_directories(root + "/files/sub");
+  put("sub/f", "old");
   Child first([&](Child& self) {
-    auto instance = open(config());
-    const bool good = instance && read(*instance, "/f") == "old";
+    auto instance = open_and_read(pair.first);
     self.notify_parent();
     self.wait_for_parent();
-    return good && write(*instance, "/f", "by the first").empty() && close(*instance) ? 0 : 1;
+    if (!instance) return 1;
+    if (read(*instance, pair.first.file()) != "two") return 2;
+    if (!write(*instance, pair.first.file(), "one").empty()) return 3;
+    self.notify_parent();
+    self.wait_for_parent();
+    return close(*instance) ? 0 : 4;
   });
   ASSERT_TRUE(first.wait_for_notification());
-  {
-    auto second = open(config());
-    ASSERT_TRUE(second);
-    EXPECT_EQ(read(*second, "/f"), "old");
-    EXPECT_FALSE(hits(*second, "/f"));
-    const std::string lock_error = write(*second, "/f", "by the second");
-    EXPECT_NE(lock_error.find("pid " + std::to_string(first.pid())), std::string::npos) << lock_error;
-    EXPECT_NE(lock_error.find("shared: true"), std::string::npos) << lock_error;
-    EXPECT_EQ(second->warnings().size(), 1U);
-    auto without = Instance::open(config("      enabled: false\n"));
-    ASSERT_TRUE(without);
-    EXPECT_NE(write(**without, "/f", "by the second"), "") << "disabling the cache does not avoid the lock";
-    first.resume();
-    EXPECT_EQ(first.wait(), 0);
-    EXPECT_EQ(read(*second, "/f"), "by the first");
-    EXPECT_TRUE(close(**without) && close(*second));
-  }
-  auto third = open(config());
-  ASSERT_TRUE(third);
-  EXPECT_EQ(write(*third, "/f", "by the third"), "");
-  EXPECT_TRUE(hits(*third, "/f"));
+  auto second = open_and_read(pair.second);
+  ASSERT_TRUE(second);
+  EXPECT_EQ(write(*second, pair.second.file(), "two"), "");
+  EXPECT_EQ(read(*second, pair.second.file()), "two");
+  first.resume();
+  EXPECT_TRUE(first.wait_for_notification());
+  EXPECT_EQ(read(*second, pair.second.file()), "one");
+  first.resume();
+  EXPECT_EQ(first.wait(), 0);
 }
 
-TEST_F(Clients, SharedProcessesSeeEachOthersWritesAtTheNextRead) {
-  const std::string shared = "      shared: true\n";
-  Child other([&](Child& self) {
-    auto instance = open(config(shared));
-    bool good = instance && read(*instance, "/f") == "old" && hits(*instance, "/f");
-    self.notify_parent();
-    self.wait_for_parent();
-    good = good && read(*instance, "/f") == "by the test" && write(*instance, "/f", "by the child").empty();
-    return good ? 0 : 1;
-  });
-  ASSERT_TRUE(other.wait_for_notification());
-  auto instance = open(config(shared));
-  ASSERT_TRUE(instance);
-  EXPECT_EQ(read(*instance, "/f"), "old");
-  EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.resume();
-  EXPECT_EQ(other.wait(), 0);
-  EXPECT_EQ(read(*instance, "/f"), "by the child");
-  EXPECT_EQ(instance->fs().read_dir(Context(), PathView())->size(), 2U);
-}
+INSTANTIATE_TEST_SUITE_P(Settings, TwoProcesses,
+                         ::testing::Values(PeerPair{"defaults", {}, {}}, PeerPair{"first_uncached", kUncachedPeer, {}},
+                                           PeerPair{"second_uncached", {}, kUncachedPeer},
+                                           PeerPair{"both_uncached", kUncachedPeer, kUncachedPeer},
+                                           PeerPair{"both_shared", kSharedPeer, kSharedPeer},
+                                           PeerPair{"second_shared", {}, kSharedPeer},
+                                           PeerPair{"first_nested", {.nested = true}, {}},
+                                           PeerPair{"second_nested", {}, {.nested = true}}),
+                         [](const auto& info) { return std::string(info.param.name); });
 
-// With revalidate_ms the operator accepts other writers and bounded staleness.
-TEST_F(Clients, MountWithRevalidateAllowsOtherWriters) {
-  const Config trusting = config("", ", revalidate_ms: 60000");
-  Child other([&](Child& self) {
-    auto instance = open(trusting);
-    const bool good = instance && write(*instance, "/f", "by the child").empty();
-    self.notify_parent();
-    self.wait_for_parent();
-    return good && write(*instance, "/g", "by the child").empty() ? 0 : 1;
-  });
-  ASSERT_TRUE(other.wait_for_notification());
-  auto instance = open(trusting);
-  ASSERT_TRUE(instance);
-  EXPECT_TRUE(instance->warnings().empty());
-  EXPECT_EQ(read(*instance, "/f"), "by the child");
-  EXPECT_TRUE(hits(*instance, "/f"));
-  EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.resume();
-  EXPECT_EQ(other.wait(), 0);
-}
-
-TEST_F(Clients, UncachedWriterForcesRevalidation) {
-  Child other([&](Child& self) {
-    auto instance = open(config("      enabled: false\n"));
-    bool good = instance && write(*instance, "/g", "by the child").empty();
-    self.notify_parent();
-    self.wait_for_parent();
-    good = good && write(*instance, "/f", "new").empty();
-    self.notify_parent();
-    self.wait_for_parent();
-    return good ? 0 : 1;
-  });
-  ASSERT_TRUE(other.wait_for_notification());
+TEST_F(Clients, ChildOfForkReadsWritesAndHasHits) {
   auto instance = open(config());
   ASSERT_TRUE(instance);
-  ASSERT_EQ(instance->warnings().size(), 1U);
-  EXPECT_NE(instance->warnings()[0].find("other processes write it too"), std::string::npos);
-  EXPECT_EQ(read(*instance, "/f"), "old");
-  EXPECT_TRUE(hits(*instance, "/f")) << "a revalidated entry counts as a hit";
-  other.resume();
-  ASSERT_TRUE(other.wait_for_notification());
-  EXPECT_EQ(read(*instance, "/f"), "new");
-  other.resume();
-  EXPECT_EQ(other.wait(), 0);
-}
-
-TEST_F(Clients, ProcessesWithoutACacheDoNotDisturbEachOther) {
-  const std::string off = "      enabled: false\n";
-  Child other([&](Child& self) {
-    auto instance = open(config(off));
-    bool good = instance && write(*instance, "/f", "by the child").empty();
-    self.notify_parent();
-    self.wait_for_parent();
-    good = good && read(*instance, "/f") == "by the test" && write(*instance, "/g", "by the child").empty();
-    return good ? 0 : 1;
-  });
-  ASSERT_TRUE(other.wait_for_notification());
-  auto instance = open(config(off));
-  ASSERT_TRUE(instance);
-  EXPECT_TRUE(instance->warnings().empty());
-  EXPECT_EQ(read(*instance, "/f"), "by the child");
-  EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.resume();
-  EXPECT_EQ(other.wait(), 0);
-  EXPECT_EQ(read(*instance, "/g"), "by the child");
-}
-
-TEST_F(Clients, ChildOfForkUsesNeitherCacheNorLock) {
-  // Fork before any thread starts.
-  Child newcomer([&](Child& self) {
-    self.wait_for_parent();
-    auto late = open(config());
-    return late && write(*late, "/f", "by the newcomer").find("holds these files") != std::string::npos ? 0 : 1;
-  });
-  auto instance = open(config());
-  ASSERT_TRUE(instance);
-  EXPECT_EQ(read(*instance, "/f"), "old");
+  EXPECT_TRUE(hits_eventually(*instance, "/f"));
   Child child([&](Child& self) {
-    self.notify_parent();
     self.wait_for_parent();
-    const bool sees_it = read(*instance, "/f") == "by the parent" && !hits(*instance, "/f");
-    const bool refused = write(*instance, "/f", "by the child").find("fork()") != std::string::npos;
-    self.notify_parent();
-    self.wait_for_parent();
+    if (read(*instance, "/f") != "by the parent") return 1;
+    if (!hits_eventually(*instance, "/g")) return 2;
+    if (!write(*instance, "/f", "by the child").empty()) return 3;
     instance.reset();
-    return sees_it && refused ? 0 : 1;
+    return 0;
   });
-  ASSERT_TRUE(child.wait_for_notification());
   EXPECT_EQ(write(*instance, "/f", "by the parent"), "");
   child.resume();
-  ASSERT_TRUE(child.wait_for_notification());
-  child.resume();
   EXPECT_EQ(child.wait(), 0);
-  EXPECT_EQ(backend_content("f"), "by the parent");
-  EXPECT_TRUE(hits(*instance, "/f"));
-  newcomer.resume();
-  EXPECT_EQ(newcomer.wait(), 0) << "the parent still holds the lock";
+  EXPECT_EQ(read(*instance, "/f"), "by the child");
+  EXPECT_TRUE(hits_eventually(*instance, "/f"));
 }
 
 // If the provider cannot be created (here, for lack of address space), the cache stays off for the whole run.

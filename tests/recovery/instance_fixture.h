@@ -69,6 +69,15 @@ class InstanceFixture : public ::testing::Test {
     (void)read(instance, path);
     return instance.cache_report().hits > before;
   }
+  // Waits until a read of `path` is a hit.
+  static bool hits_eventually(Instance& instance, std::string_view path) {
+    const Deadline deadline = Deadline::in_ms(20'000);
+    while (!hits(instance, path)) {
+      if (deadline.expired()) return false;
+      (void)::poll(nullptr, 0, 5);
+    }
+    return true;
+  }
   static Result<void> close(Instance& instance) { return instance.close(Deadline::in_ms(10'000)); }
 
   std::string root;

@@ -155,7 +155,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
 TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
   const int runs = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
   constexpr int kSteps = 150;
-  int warm = 0;
+  int runs_with_hits = 0;
   for (int run_index = 0; run_index < runs; ++run_index) {
     const Config config = any_config();
     std::filesystem::create_directories(root + "/files/a/b");  // the mount points
@@ -164,7 +164,6 @@ TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
       auto instance = open(config);
       if (!instance) return 1;
       for (const std::string shown : {"/a", "/a/b"}) opened[shown] = identity_of(shown);
-      const bool is_warm = instance->cache_report().warm;
       const size_t killed_at = one_in(3) ? below(kSteps) : kSteps;
       for (size_t step = 0; step < kSteps; ++step) {
         if (step == killed_at) (void)::kill(::getpid(), SIGKILL);
@@ -174,16 +173,17 @@ TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
           return 2;
         }
       }
-      return close(*instance) ? (is_warm ? 10 : 0) : 3;
+      const bool had_hits = instance->cache_report().hits > 0;
+      return close(*instance) ? (had_hits ? 10 : 0) : 3;
     });
     const int ended = child.wait();
-    warm += ended == 10 ? 1 : 0;
+    runs_with_hits += ended == 10 ? 1 : 0;
     ASSERT_TRUE(ended == 0 || ended == 10 || ended == -SIGKILL)
         << ended << " in run " << run_index << " of seed " << seed;
     random.discard(1'000);
     while (one_in(2)) edit();
   }
-  EXPECT_GT(warm, 0) << "of seed " << seed;
+  EXPECT_GT(runs_with_hits, 0) << "of seed " << seed;
 }
 
 INSTANTIATE_TEST_SUITE_P(Engines, RandomRestarts, ::testing::Values(Engine::redis, Engine::disk),

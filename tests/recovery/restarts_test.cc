@@ -1,5 +1,5 @@
-// Restarts (docs/design.md, section 3.6) of real processes over Redis and the disk tier, including SIGKILL at each
-// step.
+// Restarts of real processes over Redis and the disk tier, including SIGKILL at each step. Entries of earlier runs are
+// reused after one version check, and never stale.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -21,13 +21,20 @@ std::string name_of(Engine engine) { return engine == Engine::redis ? "redis" : 
 class Restarts : public InstanceFixture {
  protected:
   void begin(Engine engine) {
-    engine_ = engine;
+    put("h", "never changed");
     if (engine == Engine::redis) redis.emplace();
-    if (engine == Engine::disk) std::filesystem::create_directories(root + "/disk");
+    if (engine == Engine::disk) std::filesystem::create_directories(disk());
   }
-  // Entries of the previous run are served without a version check, which would hide epoch bugs.
-  Config trusting() const { return configured("trust"); }
-  Config verifying() const { return configured("verify"); }
+  std::string disk() const { return root + "/disk"; }
+  Config with_cache() const {
+    const std::string provider =
+        redis ? fmt::format("      provider: redis\n      redis: {{endpoints: ['{}']}}\n", redis->unix_endpoint())
+              : fmt::format(
+                    "      embedded: {{dram_bytes: 16MiB, disk: {{directories: ['{}'], capacity_bytes: 256MiB, "
+                    "bucket_bytes: 8MiB, min_free_bytes: 0}}}}\n",
+                    disk());
+    return config(provider + "      operation_timeout_ms: 2000\n");
+  }
   Config without_cache() const { return config("      enabled: false\n"); }
 
   // Runs `work` in a child process that then shuts down cleanly. Returns the exit status.
@@ -40,27 +47,28 @@ class Restarts : public InstanceFixture {
     return child.wait();
   }
   bool matches_backend(Instance& instance) const {
-    bool right = true;
-    for (const std::string name : {"f", "g"}) right = right && read(instance, "/" + name) == backend_content(name);
+    size_t files = 0;
+    for (const std::string name : {"f", "g", "h"}) {
+      const bool exists = std::filesystem::exists(root + "/files/" + name);
+      files += exists ? 1 : 0;
+      if (read(instance, "/" + name) != (exists ? backend_content(name) : "<not_found>")) return false;
+    }
     const auto listed = instance.fs().read_dir(Context(), PathView());
-    return right && listed && listed->size() == 2;
+    return listed && listed->size() == files;
+  }
+  // Runs a process that reads everything.
+  int run_reader() {
+    return run(with_cache(), [&](Instance& instance) { return matches_backend(instance); });
+  }
+  // The same, but the first read must also reuse an entry of an earlier run.
+  int run_warm_reader() {
+    return run(with_cache(), [&](Instance& instance) { return hits(instance, "/h") && matches_backend(instance); });
+  }
+  int run_writer(const Config& config) {
+    return run(config, [&](Instance& instance) { return write(instance, "/f", "new").empty(); });
   }
 
   std::optional<redis_test::RedisServer> redis;
-
- private:
-  Config configured(const std::string& warm) const {
-    const std::string of_redis =
-        redis ? fmt::format("      provider: redis\n      redis: {{endpoints: ['{}']}}\n", redis->unix_endpoint())
-              : std::string();
-    const std::string of_disk = fmt::format(
-        "      embedded: {{dram_bytes: 16MiB, disk: {{directories: ['{}/disk'], capacity_bytes: 256MiB, bucket_bytes: "
-        "8MiB, min_free_bytes: 0}}}}\n",
-        root);
-    return config((engine_ == Engine::redis ? of_redis : of_disk) + "      operation_timeout_ms: 2000\n",
-                  ", warm: " + warm);
-  }
-  Engine engine_ = Engine::redis;
 };
 
 class RestartsOf : public Restarts, public ::testing::WithParamInterface<Engine> {
@@ -90,138 +98,137 @@ TEST_P(RestartsOf, HitRateSurvivesACleanShutdown) {
     }
     return true;
   };
-  for (const Config& config : {trusting(), verifying()}) {
-    EXPECT_EQ(run(config, read_all), 0);
-    const auto is_warm = [&](Instance& instance) {
-      return read_all(instance) && instance.cache_report().warm && instance.cache_report().hits >= kFiles * 95 / 100;
-    };
-    EXPECT_EQ(run(config, is_warm), 0);
-  }
+  EXPECT_EQ(run(with_cache(), read_all), 0);
+  const auto is_warm = [&](Instance& instance) {
+    return read_all(instance) && instance.cache_report().hits >= kFiles * 99 / 100;
+  };
+  EXPECT_EQ(run(with_cache(), is_warm), 0);
+  EXPECT_EQ(run(with_cache(), is_warm), 0) << "second restart";
 }
 
 TEST_P(RestartsOf, EditBetweenRunsIsDetected) {
-  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(run_reader(), 0);
   put("f", "new");  // same size, and an old modification time
-  EXPECT_EQ(
-      run(verifying(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
-      0);
+  std::filesystem::remove(root + "/files/g");
+  EXPECT_EQ(run_warm_reader(), 0);
 }
 
-TEST_P(RestartsOf, UncachedWriteEndsTheEpoch) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
-  EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
-  EXPECT_EQ(
-      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
-      0);
+TEST_P(RestartsOf, WriteOfAnUncachedRunIsDetected) {
+  EXPECT_EQ(run_reader(), 0);
+  EXPECT_EQ(run_writer(without_cache()), 0);
+  EXPECT_EQ(run_warm_reader(), 0);
 }
 
-TEST_P(RestartsOf, UncachedReadKeepsTheEpoch) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
-  EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return matches_backend(instance); }), 0);
-  EXPECT_EQ(
-      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
-      0);
+TEST_P(RestartsOf, OverwritesAndRemovalsPersist) {
+  const auto change = [&](Instance& instance) {
+    return matches_backend(instance) && write(instance, "/f", "newer").empty() &&
+           instance.fs().remove(Context(), *Path::parse("/g")).has_value();
+  };
+  EXPECT_EQ(run_reader(), 0);
+  EXPECT_EQ(run(with_cache(), change), 0);
+  EXPECT_EQ(backend_content("f"), "newer");
+  EXPECT_EQ(run_warm_reader(), 0);
 }
 
-TEST_P(RestartsOf, CopiedStateDirectoryCausesAColdStart) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+TEST_P(RestartsOf, RestoredStateDirectoryIsHarmless) {
+  EXPECT_EQ(run_reader(), 0);
   std::filesystem::copy(root + "/state", root + "/copy", std::filesystem::copy_options::recursive);
-  // This updates the original record. The pointer still matches the copy.
-  EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
+  EXPECT_EQ(run_writer(without_cache()), 0);
   state = "./copy";
-  EXPECT_EQ(
-      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
-      0);
+  EXPECT_EQ(run_warm_reader(), 0);
 }
 
-TEST_P(RestartsOf, NewEpochInvalidatesEntriesOfEarlierRuns) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
-  put("f", "from the backup");
-  const auto new_epoch = [&](Instance& instance) {
-    return instance.new_epoch(Deadline::in_ms(10'000)).has_value() && matches_backend(instance);
-  };
-  EXPECT_EQ(run(trusting(), new_epoch), 0);
-  EXPECT_EQ(
-      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
-      0);
+// The backend is written by another process while a running one has not mounted it yet.
+TEST_P(RestartsOf, LateMountDoesNotTrustEntriesOfEarlierRuns) {
+  const Config late = with_cache();
+  const Config late_uncached = without_cache();
+  EXPECT_EQ(run_reader(), 0);
+  std::filesystem::create_directories(root + "/early");
+  Config early = late;
+  early.mounts[0].local_dir = root + "/early";
+  Child running([&](Child& self) {
+    auto first = open(early);
+    self.notify_parent();
+    self.wait_for_parent();
+    auto second = open(late);
+    return first && second && read(*second, "/f") == "new" ? 0 : 1;
+  });
+  ASSERT_TRUE(running.wait_for_notification());
+  EXPECT_EQ(run_writer(late_uncached), 0);
+  running.resume();
+  EXPECT_EQ(running.wait(), 0);
 }
 
-TEST_P(RestartsOf, VerifyInvalidatesExternallyChangedFiles) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+// Another process keeps the log alive, so the restarted process finds entries of its own epoch.
+TEST_P(RestartsOf, EditIsDetectedWhileAnotherProcessKeepsTheLog) {
+  Child keeper([&](Child& self) {
+    auto instance = open(without_cache());
+    const bool wrote = instance && write(*instance, "/g", "by the keeper").empty();
+    self.notify_parent();
+    if (wrote) (void)::pause();  // until the destructor kills it
+    return 1;
+  });
+  ASSERT_TRUE(keeper.wait_for_notification());
+  EXPECT_EQ(run_reader(), 0);
+  put("f", "new");
+  EXPECT_EQ(run_warm_reader(), 0);
+}
+
+using DiskRestarts = Restarts;
+
+TEST_F(DiskRestarts, EmptiedOrMissingDirectoryIsHarmless) {
+  begin(Engine::disk);
+  EXPECT_EQ(run_reader(), 0);
+  std::filesystem::remove_all(disk());
+  std::filesystem::create_directories(disk());
   put("f", "behind");
-  const auto verify = [&](Instance& instance) {
-    const auto report = instance.verify_cache(Context(), PathView());
-    if (!report || report->mismatches == 0 || report->objects < 2) return false;
-    const auto again = instance.verify_cache(Context(), PathView());
-    return again && again->mismatches == 0 && matches_backend(instance);
-  };
-  EXPECT_EQ(run(trusting(), verify), 0);
+  EXPECT_EQ(run_reader(), 0);
+  std::filesystem::remove_all(disk());
+  put("f", "again");
+  EXPECT_EQ(run_reader(), 0);
 }
 
-TEST_F(RedisRestarts, StartWithoutTheProviderActivatesLaterWithANewEpoch) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+// Simulates restoring the cache directory from a backup.
+TEST_F(DiskRestarts, RolledBackDirectoryIsHarmless) {
+  begin(Engine::disk);
+  EXPECT_EQ(run_reader(), 0);
+  std::filesystem::copy(disk(), root + "/backup", std::filesystem::copy_options::recursive);
+  EXPECT_EQ(run_writer(with_cache()), 0);
+  std::filesystem::remove_all(disk());
+  std::filesystem::rename(root + "/backup", disk());
+  EXPECT_EQ(run_warm_reader(), 0);
+}
+
+// The server returns with entries from before a write that it missed.
+TEST_F(RedisRestarts, ProviderThatWasDownAtTheStartIsUsedLater) {
+  EXPECT_EQ(run_reader(), 0);
+  redis->cli({"SAVE"});
   redis->kill();
-  const auto activates = [&](Instance& instance) {
-    if (instance.cache_report().availability != "bypassed" || !write(instance, "/f", "new").empty()) return false;
-    redis->start();
-    return instance.rejoin_cache(Deadline::in_ms(20'000)).has_value() && matches_backend(instance) &&
-           hits(instance, "/f");
-  };
   Child child([&](Child&) {
-    auto instance = open(trusting());
-    const bool good = instance && activates(*instance) && close(*instance);
+    auto instance = open(with_cache());
+    if (!instance || !write(*instance, "/f", "new").empty()) return 1;
+    redis->start();
+    const bool good = hits_eventually(*instance, "/h") && matches_backend(*instance) && close(*instance);
     redis->kill();  // this process started the server
-    return good ? 0 : 1;
+    return good ? 0 : 2;
   });
   EXPECT_EQ(child.wait(), 0);
 }
 
-// Running a command must not deactivate the cache of a running server.
-TEST_F(RedisRestarts, SecondProcessDoesNotOverwriteThePointer) {
-  Child second([&](Child& self) {  // fork before any thread starts
+// Running a command must not take the cache from a running server.
+TEST_F(RedisRestarts, ShortLivedProcessLeavesTheCacheInUse) {
+  Child command([&](Child& self) {  // fork before any thread starts
     self.wait_for_parent();
-    auto instance = open(trusting());
-    const bool refused = instance && !write(*instance, "/f", "behind its back").empty();
-    return refused && matches_backend(*instance) && close(*instance) ? 0 : 1;
+    auto instance = open(with_cache());
+    return instance && write(*instance, "/f", "new").empty() && matches_backend(*instance) && close(*instance) ? 0 : 1;
   });
-  auto first = open(trusting());
-  ASSERT_TRUE(first);
-  EXPECT_TRUE(matches_backend(*first));
-  const std::string pointer = redis->cli({"GET", "ragfs-cache:epoch:openviking"});
-  EXPECT_GT(pointer.size(), 8U);
-  second.resume();
-  EXPECT_EQ(second.wait(), 0);
-  EXPECT_EQ(redis->cli({"GET", "ragfs-cache:epoch:openviking"}), pointer);
-  EXPECT_TRUE(hits(*first, "/f"));
-}
-
-TEST_F(RedisRestarts, AnotherWriterDeactivatesTheCacheUntilRejoin) {
-  // Simulates another host: different locks, same namespace. Fork before any thread starts.
-  Child elsewhere([&](Child& self) {
-    self.wait_for_parent();
-    Config config = trusting();
-    config.cache.state_dir = root + "/elsewhere";
-    config.mounts[0].local_dir = root + "/other-host";  // avoids this host's locks
-    std::filesystem::create_directory(config.mounts[0].local_dir);
-    auto other = open(config);
-    put("f", "by the other");
-    return other && close(*other) ? 0 : 1;
-  });
-  auto instance = open(trusting());
-  ASSERT_TRUE(instance);
-  EXPECT_TRUE(matches_backend(*instance));
-  elsewhere.resume();
-  EXPECT_EQ(elsewhere.wait(), 0);
-  const Deadline until = Deadline::in_ms(30'000);  // the pointer is checked every five seconds
-  while (instance->cache_report().availability != "superseded" && !until.expired()) {
-    (void)::poll(nullptr, 0, 50);
-  }
-  EXPECT_EQ(instance->cache_report().availability, "superseded");
-  EXPECT_EQ(read(*instance, "/f"), "by the other");
-  EXPECT_FALSE(hits(*instance, "/f"));
-  EXPECT_TRUE(instance->rejoin_cache(Deadline::in_ms(10'000)));
-  EXPECT_TRUE(matches_backend(*instance));
-  EXPECT_TRUE(hits(*instance, "/f"));
+  auto server = open(with_cache());
+  ASSERT_TRUE(server);
+  EXPECT_TRUE(matches_backend(*server));
+  command.resume();
+  EXPECT_EQ(command.wait(), 0);
+  EXPECT_EQ(read(*server, "/f"), "new");
+  EXPECT_TRUE(hits(*server, "/h"));
 }
 
 using Step = std::tuple<Engine, const char*>;
@@ -237,10 +244,10 @@ class Killed : public Restarts, public ::testing::WithParamInterface<Step> {
 // read stale data.
 TEST_P(Killed, NextRunIsNeverStale) {
   const char* const point = std::get<const char*>(GetParam());
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(run_reader(), 0);
   Child victim([&](Child&) {
     PausePoints::set_handler(point, [] { (void)::kill(::getpid(), SIGKILL); });
-    auto instance = open(trusting());
+    auto instance = open(with_cache());
     if (!instance) return 1;
     (void)matches_backend(*instance);
     (void)write(*instance, "/f", "new");
@@ -253,18 +260,15 @@ TEST_P(Killed, NextRunIsNeverStale) {
     return 0;
   });
   EXPECT_EQ(victim.wait(), -SIGKILL) << point << " was not reached";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
-  EXPECT_EQ(
-      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
-      0);
+  EXPECT_EQ(run_reader(), 0);
+  EXPECT_EQ(run_warm_reader(), 0);
 }
 
-// A run without the cache must update the last-writer record before its first mutation.
 class KilledWithoutTheCache : public Restarts, public ::testing::WithParamInterface<const char*> {};
 
 TEST_P(KilledWithoutTheCache, NextRunIsNeverStale) {
   begin(Engine::disk);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(run_reader(), 0);
   Child victim([&](Child&) {
     PausePoints::set_handler(GetParam(), [] { (void)::kill(::getpid(), SIGKILL); });
     auto instance = open(without_cache());
@@ -272,14 +276,11 @@ TEST_P(KilledWithoutTheCache, NextRunIsNeverStale) {
     return 0;
   });
   EXPECT_EQ(victim.wait(), -SIGKILL) << GetParam() << " was not reached";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(run_reader(), 0);
 }
 
 INSTANTIATE_TEST_SUITE_P(Everywhere, KilledWithoutTheCache,
-                         ::testing::Values("identity_lock.written", "recovery.before_admission",
-                                           "last_writer.before_sync", "last_writer.before_rename",
-                                           "last_writer.written", "mutation.before_backend", "mutation.after_backend"),
-                         [](const auto& info) {
+                         ::testing::Values("mutation.before_backend", "mutation.after_backend"), [](const auto& info) {
                            std::string name = info.param;
                            std::ranges::replace(name, '.', '_');
                            return name;
@@ -294,22 +295,17 @@ std::string name_of_step(const ::testing::TestParamInfo<Step>& info) {
 INSTANTIATE_TEST_SUITE_P(
     Everywhere, Killed,
     ::testing::Combine(::testing::ValuesIn(kEngines),
-                       ::testing::Values("identity_lock.opened", "identity_lock.written", "recovery.before_begin_epoch",
-                                         "recovery.after_begin_epoch", "epoch.before_reset",
-                                         "mutation.before_fill_check", "close.prefetch_stopped", "recovery.marker_read",
-                                         "last_writer.before_sync", "last_writer.before_rename", "last_writer.written",
-                                         "recovery.before_pointer", "recovery.after_pointer", "fill.before_put",
-                                         "localfs.before_rename", "mutation.marked", "mutation.before_backend",
-                                         "mutation.after_backend", "mutation.before_commit", "mutation.clock_advanced",
-                                         "mutation.committed", "mutation.before_publish", "close.stopped",
-                                         "close.drained", "close.before_marker", "close.after_marker")),
+                       ::testing::Values("close.prefetch_stopped", "fill.before_put", "localfs.before_rename",
+                                         "mutation.marked", "mutation.before_backend", "mutation.after_backend",
+                                         "mutation.before_commit", "mutation.committed", "mutation.before_publish")),
     name_of_step);
-// The disk tier has shutdown steps of its own.
-INSTANTIATE_TEST_SUITE_P(AtTheEndOfTheDisk, Killed,
+// The disk tier has steps of its own.
+INSTANTIATE_TEST_SUITE_P(InTheDiskTier, Killed,
                          ::testing::Combine(::testing::Values(Engine::disk),
-                                            ::testing::Values("disk.before_data", "disk.before_datasync",
-                                                              "disk.before_meta", "disk.before_rename",
-                                                              "disk.after_rename", "disk.close", "disk.before_clean")),
+                                            ::testing::Values("disk.recover", "disk.tombstone", "disk.before_data",
+                                                              "disk.before_datasync", "disk.before_meta",
+                                                              "disk.before_rename", "disk.after_rename", "disk.close",
+                                                              "disk.before_clean")),
                          name_of_step);
 
 }  // namespace

@@ -1,138 +1,66 @@
-// Clean shutdown (docs/design.md, section 3.6): the order of its steps, their time limits, and resource leaks.
+// Clean shutdown: it does not wait for hung calls, and leaks no resources.
 #include <malloc.h>
 #include <sys/wait.h>
 
+#include <atomic>
 #include <cerrno>
+#include <thread>
 
-#include "tests/coherence/hooked_file_system.h"
+#include "ragfs/base/pause_point.h"
 #include "tests/recovery/instance_fixture.h"
-#include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
 namespace {
 
-using Op = ScriptedProvider::Op;
-using Action = ScriptedProvider::Action;
-
-int64_t took_ms(const std::function<void()>& work) {
-  const int64_t start_ns = Clock::system().monotonic_ns();
-  work();
-  return (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
-}
-
-class Shutdown : public RecoveryFixture {
+class Shutdown : public InstanceFixture {
  protected:
-  static constexpr int64_t kCloseMs = 200;
-  static constexpr int64_t kBoundMs = 2'000;  // kCloseMs plus slack for a busy machine
-
-  void SetUp() override {
-    RecoveryFixture::SetUp();
-    options.recovery.call_timeout_ms = kCloseMs;
-    hooked = std::make_shared<HookedFileSystem>(backend);
-    backend = hooked;
-    put_in_backend("/d/f", "data");
-  }
-  // Blocks backend calls of `operation` until the gate opens.
-  void hold(std::string_view operation, const scripted::Gate& gate) {
-    hooked->set_before([stands = gate.hook(), operation](std::string_view called, PathView path) {
-      if (called == operation) stands(path.text());
-      return std::optional<Error>();
+  // Closes an instance while `call` is paused at `point`. Returns the call's result.
+  std::string close_during(const char* point, const std::function<std::string(Instance&)>& call) {
+    auto instance = open(config());
+    if (!instance) return "not opened";
+    auto paused = PausePoints::arm(point);
+    std::string result;
+    std::atomic<bool> returned{false};
+    std::jthread caller([&] {
+      result = call(*instance);
+      returned = true;
     });
+    EXPECT_TRUE(paused->wait_for_arrival());
+    (void)instance->close(Deadline::in_ms(200));
+    EXPECT_FALSE(returned) << "close() waited beyond its deadline";
+    next = open(config());
+    EXPECT_EQ(read(*next, "/f"), "old");
+    paused->release();
+    caller.join();
+    return result;
   }
-  bool has_marker() {
-    return std::ranges::any_of(provider->keys(), [](const std::string& key) { return key.starts_with("clean:"); });
+  void TearDown() override {
+    next.reset();
+    PausePoints::clear();
+    InstanceFixture::TearDown();
   }
-  std::shared_ptr<HookedFileSystem> hooked;
+
+  std::unique_ptr<Instance> next;  // opened while the call was still paused
 };
 
-// Fills stop first, so a read succeeds but is not cached. Mutations and pending deletes finish before the marker.
-TEST_F(Shutdown, DrainsBeforeWritingTheMarker) {
-  auto run = begin();
-  EXPECT_EQ(run->read("/d/f"), "data");
-  put_in_backend("/d/late", "late");
-  provider->add_rule({.op = Op::erase, .key_prefix = "file:", .action = Action::fail, .times = 1});
-  EXPECT_EQ(run->remove("/d/f"), "ok");
-  std::vector<std::string> steps;
-  PausePoints::set_handler("close.stopped", [&] {
-    steps.emplace_back("stopped");
-    const uint64_t fills = run->domain->counters().read(CacheCounter::fill);
-    EXPECT_EQ(run->read("/d/late"), "late");
-    EXPECT_EQ(run->domain->counters().read(CacheCounter::fill), fills);
-  });
-  PausePoints::set_handler("close.drained", [&] {
-    steps.emplace_back("drained");
-    EXPECT_EQ(run->domain->invalidation_worker().pending(), 0U);
-    EXPECT_FALSE(has_marker());
-  });
-  PausePoints::set_handler("close.after_marker", [&] {
-    steps.emplace_back("marked");
-    EXPECT_TRUE(has_marker());
-  });
-  EXPECT_TRUE(run->close());
-  EXPECT_EQ(steps, (std::vector<std::string>{"stopped", "drained", "marked"}));
-  EXPECT_EQ(run->read("/d/late"), "late") << "backends stay usable after close()";
+TEST_F(Shutdown, DoesNotWaitForAHungRead) {
+  EXPECT_EQ(close_during("fill.before_backend_read", [](Instance& instance) { return read(instance, "/f"); }), "old");
 }
 
-TEST_F(Shutdown, MeetsDeadlineDespiteAHungRead) {
-  auto run = begin();
-  const scripted::Gate gate;
-  hold("read_file", gate);
-  std::string seen;
-  std::jthread reader([&] { seen = run->read("/d/f"); });
-  ASSERT_TRUE(gate.wait_for_arrivals());
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
-  EXPECT_FALSE(has_marker());
-  gate.open();
-  reader.join();
-  EXPECT_EQ(seen, "data");
+TEST_F(Shutdown, DoesNotWaitForAHungMutation) {
+  EXPECT_EQ(close_during("mutation.before_backend", [](Instance& instance) { return write(instance, "/f", "new"); }),
+            "");
+  EXPECT_EQ(read(*next, "/f"), "new");
 }
 
-TEST_F(Shutdown, MeetsDeadlineDespiteAHungMutation) {
-  auto run = begin();
-  const scripted::Gate gate;
-  hold("write", gate);
-  std::string done;
-  std::jthread writer([&] { done = run->write("/d/f", "new"); });
-  ASSERT_TRUE(gate.wait_for_arrivals());
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
-  EXPECT_FALSE(has_marker());
-  gate.open();
-  writer.join();
-  EXPECT_EQ(done, "ok");
-  run.reset();
-  EXPECT_EQ(begin()->read("/d/f"), "new");
-}
-
-TEST_F(Shutdown, MeetsDeadlineDespiteAFailingDelete) {
-  auto run = begin();
-  EXPECT_EQ(run->read("/d/f"), "data");
-  provider->add_rule({.op = Op::erase, .key_prefix = "file:", .action = Action::fail});
-  EXPECT_EQ(run->remove("/d/f"), "ok");
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
-  EXPECT_FALSE(has_marker());
-  run.reset();
-  provider->clear_rules();
-  EXPECT_EQ(begin()->read("/d/f"), "ERROR not_found");
-}
-
-TEST_F(Shutdown, MeetsDeadlineDespiteAHungProvider) {
-  auto run = begin();
-  EXPECT_EQ(run->read("/d/f"), "data");
-  provider->add_rule({.action = Action::lose, .delay_ms = 60'000});
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(10'000)); }), kBoundMs);
-  EXPECT_EQ(run->read("/d/f"), "data");
-}
-
-TEST_F(Shutdown, MeetsDeadlineDespiteAHungPointerCheck) {
-  options.recovery.pointer_check_ms = 10;
-  auto run = begin();
-  EXPECT_EQ(run->read("/d/f"), "data");
-  const scripted::Gate gate;
-  provider->add_rule({.op = Op::get, .key_prefix = "epoch:", .times = 1, .before = gate.hook()});
-  ASSERT_TRUE(gate.wait_for_arrivals());
-  provider->add_rule({.op = Op::get, .key_prefix = "epoch:", .action = Action::lose, .delay_ms = 60'000});
-  gate.open();
-  EXPECT_LT(took_ms([&] { EXPECT_TRUE(run->close()); }), kBoundMs);
+TEST_F(Shutdown, WriteAfterCloseReachesTheNextClient) {
+  auto first = open(config());
+  ASSERT_TRUE(first && close(*first));
+  next = open(config());
+  ASSERT_TRUE(next);
+  EXPECT_TRUE(hits_eventually(*next, "/f"));
+  EXPECT_EQ(write(*first, "/f", "new"), "");
+  EXPECT_EQ(read(*next, "/f"), "new");
 }
 
 class OpenAndClose : public InstanceFixture {
@@ -214,14 +142,12 @@ TEST_F(OpenAndClose, ClosesComponentsInOrder) {
   ASSERT_TRUE(instance);
   EXPECT_EQ(read(*instance, "/f"), "old");
   std::vector<std::string> steps;
-  for (const char* step : {"close.prefetch_stopped", "close.stopped", "close.drained", "close.after_marker",
-                           "disk.close", "disk.before_clean"}) {
+  for (const char* step : {"close.prefetch_stopped", "disk.close", "disk.before_clean"}) {
     PausePoints::set_handler(step, [&steps, step] { steps.emplace_back(step); });
   }
   EXPECT_TRUE(close(*instance));
   PausePoints::clear();
-  EXPECT_EQ(steps, (std::vector<std::string>{"close.prefetch_stopped", "close.stopped", "close.drained",
-                                             "close.after_marker", "disk.close", "disk.before_clean"}));
+  EXPECT_EQ(steps, (std::vector<std::string>{"close.prefetch_stopped", "disk.close", "disk.before_clean"}));
   EXPECT_EQ(read(*instance, "/f"), "old");
   EXPECT_FALSE(hits(*instance, "/f"));
   EXPECT_EQ(write(*instance, "/f", "new"), "");

@@ -16,15 +16,8 @@ class RedisCoherence : public ::testing::TestWithParam<bool> {
  protected:
   // Runs the workload against `config` and calls `inject_fault` concurrently.
   void run(RedisConfig config, const std::function<void(Stack&)>& inject_fault) {
-    new_epochs_ = OutageRun{.provider = provider_for(std::move(config)),
-                            .near_tier = GetParam(),
-                            .inject_fault = inject_fault,
-                            .operation_timeout_ms = operation_timeout_ms_}
-                      .run();
+    OutageRun{.provider = provider_for(std::move(config)), .near_tier = GetParam(), .inject_fault = inject_fault}.run();
   }
-
-  int64_t operation_timeout_ms_ = 50;
-  uint64_t new_epochs_ = 0;
 };
 
 TEST_P(RedisCoherence, ServerIsPausedAndResumed) {
@@ -43,14 +36,13 @@ TEST_P(RedisCoherence, ServerIsKilledAndStartsEmpty) {
   RedisServer server;
   run(config_for(server.endpoint()), [&](Stack& stack) {
     for (int i = 0; i < repeated(2, 3); ++i) {
-      expect_new_epoch(stack, [&] {
+      expect_recovery(stack, [&] {
         server.kill();
         run_workload_for(100);
         server.start();
       });
     }
   });
-  EXPECT_GE(new_epochs_, static_cast<uint64_t>(repeated(2, 3)));
 }
 
 // The snapshot contains keys that were deleted later.
@@ -60,13 +52,12 @@ TEST_P(RedisCoherence, ServerRestartsFromAnOldSnapshot) {
     for (int i = 0; i < repeated(2, 3); ++i) {
       server.cli({"SAVE"});
       run_workload_for(300);
-      expect_new_epoch(stack, [&] {
+      expect_recovery(stack, [&] {
         server.kill();
         server.start();
       });
     }
   });
-  EXPECT_GE(new_epochs_, static_cast<uint64_t>(repeated(2, 3)));
 }
 
 TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
@@ -75,13 +66,12 @@ TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
   RedisServer server(options);
   run(config_for(server.endpoint()), [&](Stack& stack) {
     for (int i = 0; i < 2; ++i) {
-      expect_new_epoch(stack, [&] {
+      expect_recovery(stack, [&] {
         server.kill();
         server.start();
       });
     }
   });
-  EXPECT_GE(new_epochs_, 2U);
 }
 
 // The replica is paused while deletes are issued, and is then promoted. The old primary returns and is demoted.
@@ -93,30 +83,25 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack& stack) {
-    const uint64_t epoch = stack.domain().epochs().current();
     group.replica().pause();
     run_workload_for(300);
     group.primary().pause();
     group.replica().resume();
     group.enable_failover();
     EXPECT_TRUE(eventually([&] { return group.primary_port() == std::to_string(group.replica().port()); }));
-    EXPECT_TRUE(eventually(
-        [&] { return !stack.domain().epochs().is_bypassed() && stack.domain().epochs().current() != epoch; }));
+    expect_recovery(stack, [] {});
     group.primary().resume();
     run_workload_for(500);
   });
 }
 
 TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
-  operation_timeout_ms_ = 10'000;  // timeouts could begin a new epoch
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0]);
-  config.connect_timeout_ms = 60'000;  // also limits the wait for a slot's old owner to confirm the move
   config.mode = redis::Mode::cluster;
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
-  run(std::move(config), [&](Stack& stack) {
-    const uint64_t epoch = stack.domain().epochs().current();
+  run(std::move(config), [&](Stack&) {
     for (size_t i = 0; i < 20; ++i) {
       const std::string key = group.node(i % 3).cli({"RANDOMKEY"});
       if (key.find(':') == std::string::npos) continue;
@@ -124,7 +109,6 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
       const size_t from = group.owner(slot);
       group.migrate(slot, from, (from + 1) % 3);
     }
-    EXPECT_EQ(stack.domain().epochs().current(), epoch) << "an orderly migration must not start a new epoch";
   });
 }
 
@@ -156,23 +140,6 @@ TEST_P(RedisCoherence, ServerIsFullAndEvicts) {
   run(config_for(server.endpoint()), [&](Stack&) {
     exhaust_memory(server, "allkeys-lfu");
     EXPECT_NE(server.cli({"INFO", "stats"}).find("evicted_keys:"), std::string::npos);
-  });
-}
-
-TEST_P(RedisCoherence, OnlyTheEpochPointerIsDeleted) {
-  const RedisServer server;
-  run(config_for(server.endpoint()), [&](Stack& stack) {
-    const uint64_t claims = stack.recovery()->report().claims;
-    for (int i = 0; i < 3; ++i) {
-      const std::string key = server.cli({"--scan", "--pattern", "t:epoch:*"});
-      EXPECT_EQ(server.cli({"DEL", key}), "1") << key;
-      EXPECT_TRUE(eventually([&] { return server.cli({"EXISTS", key}) == "1"; }));
-    }
-    // The pointer is written shortly before the status reports it.
-    EXPECT_TRUE(eventually([&] {
-      const auto report = stack.recovery()->report();
-      return report.claims >= claims + 3 && report.stage == RecoveryStage::active;
-    }));
   });
 }
 

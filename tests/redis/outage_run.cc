@@ -50,10 +50,10 @@ double await_hit_rate(const Stack& stack, double minimum) {
 
 }  // namespace
 
-void expect_new_epoch(const Stack& stack, const std::function<void()>& restart) {
-  const uint64_t before = stack.count(CacheCounter::new_epoch);
+void expect_recovery(Stack& stack, const std::function<void()>& restart) {
   restart();
-  EXPECT_TRUE(eventually([&] { return stack.count(CacheCounter::new_epoch) > before; }));
+  EXPECT_TRUE(eventually(
+      [&] { return stack.provider().put(CacheKey("probe"), {"", "x"}, {}, Deadline::in_ms(1'000)).has_value(); }));
   EXPECT_GT(await_hit_rate(stack, 0), 0);
   run_workload_for(300);
 }
@@ -62,11 +62,10 @@ void run_workload_for(int64_t ms) { std::this_thread::sleep_for(std::chrono::mil
 
 int repeated(int few, int many) { return std::getenv("RAGFS_TEST_FULL") == nullptr ? few : many; }
 
-uint64_t OutageRun::run() const {
+void OutageRun::run() const {
   stress::StressSetting setting = stress::setting_for_provider(provider);
   setting.name = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
-  setting.recovery = true;
   setting.mount.use.process_local = true;
   setting.provider_faults = {};  // no simulated faults; the test injects real ones
   setting.domain.guard = {.operation_timeout_ms = operation_timeout_ms, .concurrency = 16};
@@ -87,13 +86,9 @@ uint64_t OutageRun::run() const {
     EXPECT_GT(await_hit_rate(stack, before / 2), before / 2) << "the hit rate did not recover";
   };
   const auto report = stress::run_stress(setting, config);
-  if (!report) {
-    ADD_FAILURE() << report.error().text();
-    return 0;
-  }
+  ASSERT_TRUE(report) << report.error().text();
   EXPECT_TRUE(report->passed()) << report->text();
   fmt::print("  {}\n", report->text());
-  return report->new_epochs;
 }
 
 }  // namespace ragfs::redis_test

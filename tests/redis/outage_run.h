@@ -19,9 +19,9 @@ void run_workload_for(int64_t ms);
 // Returns a repetition count: `many` under ./test --full, otherwise `few`.
 int repeated(int few, int many);
 
-// Runs `restart`, waits until the cache has begun a new epoch and serves hits again, then lets the workload run
+// Runs `restart`, waits until the provider stores entries and the cache serves hits again, then lets the workload run
 // briefly.
-void expect_new_epoch(const stress::Stack& stack, const std::function<void()>& restart);
+void expect_recovery(stress::Stack& stack, const std::function<void()>& restart);
 
 struct OutageRun {
   std::shared_ptr<CacheProvider> provider;
@@ -31,8 +31,8 @@ struct OutageRun {
   int64_t operation_timeout_ms = 50;
   int64_t default_ttl_ms = 0;
 
-  // Returns the number of new cache epochs. Reports violations as failures of the current test.
-  uint64_t run() const;
+  // Reports violations as failures of the current test.
+  void run() const;
 };
 
 }  // namespace ragfs::redis_test

@@ -28,7 +28,6 @@ TEST(RedisRestartStress, ReadsAreNeverStale) {
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_TRUE(report->passed()) << report->text();
   EXPECT_GT(report->hits, report->operations / 20) << report->text();
-  EXPECT_GT(report->restarts.warm, 0U) << report->text();
   EXPECT_GT(report->restarts.killed, 0U) << report->text();
   EXPECT_GT(report->restarts.delayed_across_restarts, 0U) << report->text();
   fmt::print("  {}\n", report->text());

@@ -202,24 +202,16 @@ TEST_F(S3Mounts, MountsWithDifferentKeyEncodingsDoNotShareEntries) {
   }
 }
 
-TEST_F(S3Mounts, ChangedKeyEncodingKeepsTheWriterLockAndDropsTheEntries) {
+TEST_F(S3Mounts, ChangedKeyEncodingDropsTheEntries) {
   const redis_test::RedisServer redis;
   const std::string cache = "      provider: redis\n      operation_timeout_ms: 10000\n      redis: {endpoints: ['" +
                             redis.endpoint() + "']}\n";
-  const auto trusting = [&](const std::string& encoded) {
-    std::string entry = mount("/s3", config.prefix, encoded);
-    return entry.insert(entry.find("type:"), "warm: trust, ");
-  };
-  start(trusting("+"), cache);
+  start(mount("/s3", config.prefix, "+"), cache);
   write("/s3/a+b", "escaped");
   EXPECT_EQ(read("/s3/a+b"), "escaped");
   ASSERT_TRUE(instance_->close(Deadline::in_ms(30'000)));
-  start(trusting("#"), cache);
+  start(mount("/s3", config.prefix, "#"), cache);
   EXPECT_EQ(read("/s3/a+b"), "<not_found>");
-
-  const std::unique_ptr<Instance> holder = std::move(instance_);
-  start(trusting("+"), "      provider: embedded\n      namespace: other\n");
-  EXPECT_EQ(kind(instance_->fs().write(ctx, P("/s3/f"), "x", 0, WriteFlag::create)), "read_only");
 }
 
 // Two independent instances: neither may serve cached data for a file that the other can write.

@@ -7,14 +7,13 @@
 #include <optional>
 #include <string_view>
 
-#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 
 struct RuleInfo {
   Rule rule;
   std::string_view name;      // as in docs/model.md, scripts and mutant patches
-  std::string_view section;   // of docs/design.md
   std::string_view sentence;  // what the rule requires
 };
 
@@ -23,7 +22,7 @@ const std::array<RuleInfo, kRuleCount>& rules();
 const RuleInfo& rule_info(Rule rule);
 std::optional<Rule> find_rule(std::string_view name);
 // True if tests/model has a switch for the rule.
-constexpr bool is_modelled(Rule rule) { return rule <= Rule::kRestampIsFill; }
+constexpr bool is_modelled(Rule rule) { return rule <= Rule::kFreshPosition; }
 
 #if defined(RAGFS_TEST_HOOKS)
 

@@ -135,14 +135,6 @@ void ScriptedProvider::apply(const Writes& writes) {
 
 // --- Restarts and failovers ---
 
-void ScriptedProvider::new_incarnation() {
-  {
-    const MutexLock lock(mutex_);
-    ++incarnation_;
-  }
-  listener_.invoke();
-}
-
 ScriptedProvider::State ScriptedProvider::snapshot() const {
   const MutexLock lock(mutex_);
   return objects_;
@@ -151,11 +143,6 @@ ScriptedProvider::State ScriptedProvider::snapshot() const {
 void ScriptedProvider::restore(State state) {
   const MutexLock lock(mutex_);
   objects_ = std::move(state);
-}
-
-std::string ScriptedProvider::incarnation() const {
-  const MutexLock lock(mutex_);
-  return fmt::format("scripted-{}", incarnation_);
 }
 
 Result<void> ScriptedProvider::close(Deadline /*deadline*/) {

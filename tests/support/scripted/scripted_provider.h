@@ -18,7 +18,6 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/base/callback_slot.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clock.h"
 #include "ragfs/provider.h"
@@ -64,8 +63,6 @@ class ScriptedProvider final : public CacheProvider {
   size_t land_all();
 
   // --- Restarts and failovers ---
-  // Keeps the entries and notifies the watcher before it returns. To lose data, call wipe() or restore() first.
-  void new_incarnation();
   State snapshot() const;
   void restore(State state);
   void wipe() { restore({}); }
@@ -100,8 +97,6 @@ class ScriptedProvider final : public CacheProvider {
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override;
-  void watch_incarnation(std::function<void()> changed) override { listener_.set(std::move(changed)); }
   Result<void> close(Deadline deadline) override;
 
  private:
@@ -157,8 +152,6 @@ class ScriptedProvider final : public CacheProvider {
   std::deque<Pending> pending_ RAGFS_GUARDED_BY(mutex_);
   std::vector<ActiveRule> rules_ RAGFS_GUARDED_BY(mutex_);
   RuleId next_rule_ RAGFS_GUARDED_BY(mutex_) = 1;
-  uint64_t incarnation_ RAGFS_GUARDED_BY(mutex_) = 1;
-  CallbackSlot listener_;
   std::map<std::pair<Op, std::string>, uint64_t> key_calls_ RAGFS_GUARDED_BY(mutex_);
 };
 

@@ -126,10 +126,7 @@ TEST(ScriptedProvider, SimulatesAFailoverToAnOlderState) {
   ASSERT_TRUE(put(provider, "k", "old"));
   const ScriptedProvider::State replica = provider.snapshot();
   ASSERT_TRUE(provider.erase(CacheKey("k"), kNoDeadline));
-  const std::string before = provider.incarnation();
   provider.restore(replica);
-  provider.new_incarnation();
-  EXPECT_NE(provider.incarnation(), before);
   EXPECT_EQ(get(provider, "k"), "old");
 }
 

@@ -1,10 +1,10 @@
-#include "ragfs/cache/recovery/hot_keys_file.h"
+#include "ragfs/cache/prefetch/hot_keys_file.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
 
 #include "ragfs/base/random.h"
-#include "ragfs/cache/recovery/sealed_record.h"
+#include "ragfs/cache/format/sealed_record.h"
 
 namespace ragfs {
 namespace {

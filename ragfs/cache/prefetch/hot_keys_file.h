@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "ragfs/cache/prefetch/hot_keys.h"
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 
 namespace ragfs {
 

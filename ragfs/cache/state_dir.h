@@ -1,6 +1,6 @@
-// StateDir: the local directory that holds a namespace's last-writer record and hot-key list.
+// StateDir: the local directory that holds a namespace's hot-key list.
 //
-// The hot keys are the most frequently read ones, which the next run prefetches (hot_keys_file.h).
+// The hot keys are the most frequently read ones, which the next run prefetches (prefetch/hot_keys_file.h).
 // The directory is created with mode 0700. It must be outside all served directories, where clients could modify it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -1,4 +1,4 @@
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "ragfs/cache/recovery/sealed_record.h"
+#include "ragfs/cache/format/sealed_record.h"
 
 #include <bit>
 #include <cassert>
