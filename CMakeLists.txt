@@ -37,6 +37,12 @@ ragfs_library(leases ragfs/locks/leases DEPS ragfs_fs)
 ragfs_library(locks ragfs/locks PROFILE hot DEPS ragfs_leases)
 ragfs_library(locks_redis ragfs/locks/redis FEATURE REDIS DEPS ragfs_leases ragfs_clients_redis)
 
+ragfs_library(coordination ragfs/coordination PROFILE hot DEPS ragfs_fs)
+ragfs_library(coordination_host ragfs/coordination/host DEPS ragfs_coordination)
+ragfs_library(coordination_redis ragfs/coordination/redis FEATURE REDIS DEPS ragfs_coordination ragfs_clients_redis)
+ragfs_library(coordination_epoch ragfs/coordination/epoch DEPS ragfs_coordination_host)
+ragfs_library(coordination_watch ragfs/coordination/watch DEPS ragfs_coordination)
+
 ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)

@@ -39,6 +39,8 @@ endfunction()
 ragfs_test(base FOLDERS ragfs/base)
 ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks)
 ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
+ragfs_test(coordination FOLDERS ragfs/coordination
+           DEPS ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch)
 ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
 ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache_recovery)
 ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_tiering)

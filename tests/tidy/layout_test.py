@@ -10,8 +10,8 @@ import source
 from support import BUILD
 
 CORE = ["ragfs/base", "ragfs/fs"]
-RUNTIME = [*CORE, "ragfs/backends", "ragfs/cache", "ragfs/clients", "ragfs/config", "ragfs/encryption", "ragfs/json",
-           "ragfs/locks", "ragfs/providers", "ragfs/runtime", "ragfs/store"]
+RUNTIME = [*CORE, "ragfs/backends", "ragfs/cache", "ragfs/clients", "ragfs/config", "ragfs/coordination",
+           "ragfs/encryption", "ragfs/json", "ragfs/locks", "ragfs/providers", "ragfs/runtime", "ragfs/store"]
 # Component -> the folders that it may include, besides itself and the public headers. A file belongs to the longest
 # matching entry. "*" makes each subfolder a separate component, so that one backend cannot include another.
 MAY_INCLUDE = {
@@ -26,8 +26,11 @@ MAY_INCLUDE = {
     "ragfs/clients/dynamic": ["ragfs/base", "ragfs/clients/redis"],
     "ragfs/locks": CORE,
     "ragfs/locks/redis": [*CORE, "ragfs/locks", "ragfs/clients/redis"],
-    "ragfs/backends/*": [*CORE, "ragfs/clients", "ragfs/json", "ragfs/locks"],
-    "ragfs/cache": [*CORE, "ragfs/locks"],
+    "ragfs/coordination": CORE,
+    "ragfs/coordination/*": [*CORE, "ragfs/coordination"],
+    "ragfs/coordination/redis": [*CORE, "ragfs/coordination", "ragfs/clients/redis"],
+    "ragfs/backends/*": [*CORE, "ragfs/clients", "ragfs/coordination", "ragfs/json", "ragfs/locks"],
+    "ragfs/cache": [*CORE, "ragfs/coordination", "ragfs/locks"],
     "ragfs/providers/*": [*CORE, "ragfs/cache"],
     "ragfs/providers/dynamic": [*CORE, "ragfs/clients/dynamic"],
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],

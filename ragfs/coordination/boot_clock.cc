@@ -1,0 +1,30 @@
+#include <ctime>
+
+#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/coordination/invalidation_log.h"
+
+namespace ragfs {
+namespace {
+
+class BootClock final : public Clock {
+ public:
+  int64_t monotonic_ns() const override {
+#if defined(RAGFS_TEST_HOOKS)
+    if (auto* const scheduler = DeterministicScheduler::current()) return scheduler->monotonic_ns();
+#endif
+    timespec now{};
+    ::clock_gettime(CLOCK_BOOTTIME, &now);
+    return now.tv_sec * kNsPerSec + now.tv_nsec;
+  }
+  int64_t wall_ns() const override { return Clock::system().wall_ns(); }
+};
+
+}  // namespace
+
+const Clock& boot_clock() {
+  // Never destroyed, because background threads may still read it while the process exits.
+  static const auto* const clock = new BootClock;
+  return *clock;
+}
+
+}  // namespace ragfs

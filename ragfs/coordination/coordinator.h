@@ -1,0 +1,92 @@
+// Coordinator: keeps the cache of one tree in one process consistent with all other processes that use the tree.
+//
+// A writer calls begin() before the backend call and commit() after it. A reader calls is_current() or make_current(),
+// and then validates its entry against view(). One background thread renews the leases and polls the log.
+// Thread safety: all methods may be called concurrently. An Intent belongs to one thread at a time.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "ragfs/coordination/log_source.h"
+#include "ragfs/coordination/log_view.h"
+
+namespace ragfs {
+
+struct CoordinationStatus {
+  CoordinationMode mode = CoordinationMode::revalidate;
+  std::string reason;  // for the mode `revalidate`: the cause and the remedy
+  uint64_t epoch_changes = 0;
+  uint64_t gaps = 0;
+  uint64_t polls = 0;
+  uint64_t record_reads = 0;
+};
+
+struct CoordinatorOptions {
+  ObjectId root = 0;   // the subtree of the tree's root, which the marks for a floor name
+  bool caches = true;  // false: the node only writes, so it needs no `caching` lock and no polls
+  const Clock* clock = &boot_clock();
+  // Called without a lock when the mode or the reason changes, from any thread and possibly from the constructor.
+  std::function<void(const CoordinationStatus&)> on_change;
+};
+
+class Coordinator {
+ public:
+  // Joins the log. Never fails: after an error, the mode is `revalidate`. Without a source, it uses a private ring and
+  // starts no thread; that serves memfs, tests and tools.
+  Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions options);
+  ~Coordinator();
+
+  // Whether view() may be used for a read that has already started. Takes no lock and makes no system call.
+  bool is_current() const noexcept;
+  // Like is_current(), but renews the leases and polls as necessary. If it returns false, the read must revalidate.
+  bool make_current(Deadline deadline);
+  const LogView& view() const;
+
+  // An announced mutation. If it is destroyed without commit(), it expires. It must not outlive its Coordinator.
+  class Intent {
+   public:
+    Intent(Intent&&) noexcept;
+    Intent& operator=(Intent&&) noexcept;
+    ~Intent();
+    struct State;
+
+   private:
+    friend class Coordinator;
+    explicit Intent(std::unique_ptr<State> state);
+    std::unique_ptr<State> state_;
+  };
+  // Announces a mutation of `objects`, after waiting for foreign caching nodes. More than kMaxLogObjects are replaced
+  // by the root. `covering`: the files to write through, and the subtrees at and above them.
+  // Errors: timeout, unavailable; the backend must then not be called.
+  Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
+
+  struct Committed {
+    Stamp stamp;
+    bool may_store = false;  // whether the written values may be cached with `stamp`
+  };
+  // Ends the mutation, whatever the backend returned, and waits until no node can serve an older entry.
+  // `discovered`: objects found only by the backend call, such as a symlink's target. `may_land_for_ms`: how long a
+  // call with an unknown outcome may still take effect, or 0. It ignores interrupts, and tries for 30 s.
+  // Errors: cache_not_updated.
+  Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms);
+
+  // Appends a mark, so that older entries of `objects` are revalidated by this node. If that fails, is_current() is
+  // false until the floor has been raised.
+  void suspect(std::span<const ObjectId> objects);
+  // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor. For `shared` and the watcher.
+  void set_unwatched(std::string reason);
+  CoordinationStatus status() const;
+  // For a child of fork(). Afterwards, is_current() is false, and the object must be neither used nor destroyed.
+  void abandon_in_child() noexcept;
+
+ private:
+  struct Parts;
+  const std::unique_ptr<Parts> parts_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,32 @@
+// EpochStore: access to the epoch record, a small record in the backend that names the tree's current log.
+//
+// S3FileSystem implements it, and SqlFileSystem for PostgreSQL and MariaDB.
+// Thread safety: all methods may be called concurrently.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+
+namespace ragfs {
+
+struct StoredEpoch {
+  std::string bytes;
+  std::string version;  // "" = there is no record
+};
+
+class EpochStore {
+ public:
+  virtual ~EpochStore() = default;
+  // False if only one host can reach the backend, as with SQLite.
+  virtual bool has_epoch_record() const = 0;
+  // Errors: the backend's.
+  virtual Result<StoredEpoch> read_epoch(Deadline deadline) = 0;
+  // Replaces the record if it has `version`, or creates it if that is "". Returns false if the condition failed.
+  // Errors: not_supported (no conditional writes), permission_denied, read_only; after others, read the record again.
+  virtual Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) = 0;
+};
+
+}  // namespace ragfs

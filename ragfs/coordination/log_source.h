@@ -1,0 +1,54 @@
+// LogSource: decides which invalidation log a node may use, and for how long.
+//
+// The implementations are in host/ (the ring of one host) and epoch/ (the log that the backend's epoch record names).
+// Thread safety: the caller serializes all calls of a LogSource. A Presence may be used from any thread.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "ragfs/coordination/invalidation_log.h"
+
+namespace ragfs {
+
+enum class CoordinationMode : uint8_t { host, redis, revalidate };
+
+// The presence locks of one node for one log. They detect processes on this host that use another log for the same
+// data. The destructor releases them.
+class Presence {
+ public:
+  virtual ~Presence() = default;
+  // Takes the lock `caching` if necessary, then probes.
+  // Errors: lock_conflict (a foreign writer), not_supported (others might not see the locks), system errors.
+  virtual Result<void> probe_for_writers() = 0;
+  // Takes the lock `writing`, then probes. Returns true if a foreign node is caching. Errors: transient system errors.
+  virtual Result<bool> announce_writer() = 0;
+};
+
+// Permission to use a log. Grants of one epoch have the same `log` and `presence` objects, unless they are nullptr.
+struct LogGrant {
+  uint64_t epoch = 0;  // changes with `log`, and with the record's epoch; not 0
+  CoordinationMode mode = CoordinationMode::revalidate;
+  std::shared_ptr<InvalidationLog> log;  // nullptr in the mode `revalidate`
+  std::shared_ptr<Presence> presence;    // nullptr if no other process can reach the tree
+  bool may_write = true;                 // false if the epoch is pending, or names a log that this node cannot use
+  int64_t read_lease_ns = 0;             // in full; the Coordinator allows for clock drift
+  // The end of the epoch lease on boot_clock(), already shortened for clock drift. If the record is missing, the time
+  // just before the request. INT64_MAX if the backend has no record.
+  int64_t valid_until_ns = INT64_MAX;
+  std::string reason;  // for the mode `revalidate`: the cause and the remedy
+};
+
+enum class LogNeed : uint8_t { read, background, write };
+
+class LogSource {
+ public:
+  virtual ~LogSource() = default;
+  // Reads the record, if there is one, and changes it if this node cannot work with it. `failed` is the epoch whose log
+  // has just failed, or 0. With LogNeed::write, waits for a grant with `may_write`.
+  // Errors: timeout, unavailable, the backend's.
+  virtual Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) = 0;
+};
+
+}  // namespace ragfs
