@@ -3,7 +3,7 @@
 // All variants look up the same paths in the same order and read the first byte of the value. HyperClockCache accepts
 // only 16-byte keys, so its lookup includes the XXH3-128 hash of the path; the *_prehashed results exclude it. The
 // *_quiet results are measured without mutations. The others are measured with 65,536 subtree records and 10,000 path
-// records in the mutation table, and with one mutation per 1,000 reads, whose own time is excluded.
+// records in the view of the log, and with one mutation per 1,000 reads, whose own time is excluded.
 #include <fmt/format.h>
 #include <rocksdb/cache.h>
 
@@ -86,18 +86,15 @@ class RagfsCache {
       if (!stack_.top->write(ctx_, path, value_, 0, WriteFlag::create)) die("a write failed");
     }
   }
-  // Adds invalidation records for unrelated paths of the same accounts.
+  // Adds invalidation records for unrelated paths of the same accounts. A failed mutation leaves records too.
   void add_records() {
-    MutationTable& table = stack_.domain->table();
-    const PathSeeds seeds = stack_.domain->backends().get(stack_.backend->traits().identity)->seeds;
-    const auto record = [&](const std::string& path, ObjectKind kind) {
-      table.record_now(RecordPath(seeds, PathView::from_normal(path)), kind);
-    };
     for (uint32_t i = 0; i < kSubtreeRecords; ++i) {
-      record(fmt::format("/acct{:02}/resources/old{:03}/x{:06}", i % 16, i / 16 % 64, i), ObjectKind::subtree);
+      const std::string path = fmt::format("/acct{:02}/resources/old{:03}/x{:06}", i % 16, i / 16 % 64, i);
+      if (!stack_.cached->invalidate(ctx_, PathView::from_normal(path))) die("an invalidation failed");
     }
     for (uint32_t i = 0; i < kPathRecords; ++i) {
-      record(fmt::format("/acct{:02}/resources/old{:03}/y{:06}", i % 16, i / 16 % 64, i), ObjectKind::file);
+      const std::string path = fmt::format("/acct{:02}/resources/old{:03}/y{:06}", i % 16, i / 16 % 64, i);
+      if (stack_.cached->truncate(ctx_, PathView::from_normal(path), 0)) die("a missing file was truncated");
     }
   }
   void run(const Draws& draws, bool mutates, Timing& timing) {

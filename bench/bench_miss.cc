@@ -86,7 +86,7 @@ int run(int argc, char** argv) {
   const auto measurements = alternate(
       passes, {[&] { return p50_ns(order, read_directly); }, [&] { return p50_ns(order, read_through(misses)); },
                [&] {
-                 fills.domain->new_epoch();
+                 if (!fills.domain->new_epoch()) std::abort();
                  return p50_ns(sequential, read_through(fills));
                }});
   Report report("miss");

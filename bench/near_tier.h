@@ -23,9 +23,8 @@ class CachedFiles {
  public:
   CachedFiles(std::shared_ptr<CacheProvider> provider, std::shared_ptr<CacheProvider> near) {
     const auto backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
-    DomainStart start;
-    start.near = std::move(near);
-    domain_ = std::make_shared<CoherenceDomain>(CoherenceConfig{}, std::move(provider), Clock::system(), start);
+    domain_ =
+        std::make_shared<CoherenceDomain>(CoherenceConfig{}, std::move(provider), Clock::system(), std::move(near));
     files_ = std::make_shared<CachedFileSystem>(backend, domain_, CachedMountConfig{});
     const std::string value(4096, 'v');
     for (int i = 0; i < kFiles; ++i) {

@@ -30,11 +30,9 @@ struct Stack {
     EmbeddedConfig embedded;
     embedded.dram_bytes = dram_bytes;
     CoherenceConfig config;
-    // Disable garbage collection of invalidation records, so that benchmarks control their number.
+    // Disable sweeps, which would compete with the measured calls.
     config.sweep_interval_ms = 0;
     config.sweep_records = SIZE_MAX;
-    // Benchmarks empty the cache by starting a new epoch, so entries of older epochs must not be revalidated.
-    config.verify_inherited = false;
     config.prefetch = prefetch;
     Stack stack;
     stack.backend = backend;

@@ -63,11 +63,12 @@ TEST_F(FastPathRules, RejectsAnEntryOlderThanASubtreeRecord) {
   });
 }
 
-TEST_F(FastPathRules, RejectsAnEntryOfAnotherEpoch) {
-  expect_stale_only_without(Rule::kEpochOnHit, [&] {
-    put_in_backend("/d/f", "new");
-    domain->new_epoch();
-    return try_read();
+TEST_F(FastPathRules, RejectsAnEntryWithAnOpenIntent) {
+  expect_stale_only_without(Rule::kBypassOpenIntent, [&] {
+    std::string result;
+    PausePoints::set_handler("mutation.after_backend", [&] { result = try_read(); });
+    EXPECT_TRUE(write("/d/f", "new"));
+    return result;
   });
 }
 

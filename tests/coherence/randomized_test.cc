@@ -54,7 +54,6 @@ TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend) {
     EXPECT_GT(report->delayed_writes, 0U) << report->text();
   }
   if (GetParam().persistent) {
-    EXPECT_GT(report->restarts.warm, 0U) << report->text();
     EXPECT_GT(report->restarts.killed, 0U) << report->text();
     const bool any_late = GetParam().provider_faults.delay_write > 0;
     EXPECT_EQ(report->restarts.delayed_across_restarts > 0, any_late) << report->text();
@@ -105,18 +104,17 @@ std::string name_of_rule_case(const ::testing::TestParamInfo<WithoutRule>& info)
 
 INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule,
                          ::testing::Values(WithoutRule{Rule::kStampCheck, "embedded"},
-                                           WithoutRule{Rule::kNearErase, "near-tier"}),
+                                           WithoutRule{Rule::kReadLease, "three-nodes"}),
                          name_of_rule_case);
 
 // These searches are longer, and reach no additional code that a sanitizer could check.
 #if !defined(RAGFS_SANITIZED)
 std::vector<WithoutRule> rules_with_long_searches() {
   std::vector<WithoutRule> rules;
-  for (const Rule rule : {Rule::kRunningMark, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kSecondErase,
-                          Rule::kRecordBeforeUnmark, Rule::kClockAfterBackend, Rule::kFailedMutationRecords}) {
+  for (const Rule rule :
+       {Rule::kBypassOpenIntent, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kFailedMutationCommits}) {
     rules.push_back({rule, "embedded"});
   }
-  for (const Rule rule : {Rule::kEpochOnHit, Rule::kMarkerRecords}) rules.push_back({rule, "restarts"});
   std::erase_if(rules, [](const WithoutRule& without) { return !can_disable(rule_info(without.rule).name); });
   return rules;
 }

@@ -1,4 +1,4 @@
-// The restart stress test (tools/stress/restarts.h) finds a stale read when a recovery rule is disabled.
+// The restart stress test (tools/stress/restarts.h) finds a stale read if entries of earlier runs are trusted.
 // randomized_test.cc runs it with all rules enabled.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -9,51 +9,24 @@
 #include <memory>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "tests/coherence/seed.h"
-#include "tests/mutants/mutants.h"
 #include "tests/support/rules/rule_catalog.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::stress {
 namespace {
 
-class WithoutARule : public ::testing::TestWithParam<Rule> {};
-
-TEST_P(WithoutARule, SomeRunSeesAStaleRead) {
-  const RuleSwitch off(GetParam());
+TEST(RestartStressWithoutARule, SomeRunSeesAStaleRead) {
+  const RuleSwitch off(Rule::kEntryEpoch);
   StressConfig config;
   config.seed = fixed_seed();
   config.operations = 1'000'000;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();
-  EXPECT_FALSE(report->passed()) << "no violation without the rule: " << rule_info(GetParam()).sentence << "\n"
-                                 << report->text();
+  EXPECT_FALSE(report->passed()) << report->text();
   EXPECT_FALSE(report->outlines.empty()) << "the failing process reported no outline";
 }
-
-std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
-  return std::string(rule_info(info.param).name);
-}
-
-std::vector<Rule> switchable(std::vector<Rule> rules) {
-  std::erase_if(rules, [](Rule rule) { return !can_disable(rule_info(rule).name); });
-  return rules;
-}
-
-INSTANTIATE_TEST_SUITE_P(RestartStress, WithoutARule,
-                         ::testing::ValuesIn(switchable({Rule::kEpochOnHit, Rule::kMarkerNeeded,
-                                                         Rule::kMarkerRecords})),
-                         name_of_disabled_rule);
-
-// These need many more restarts. Under a sanitizer they can take an hour, and reach no additional code.
-#if !defined(RAGFS_SANITIZED)
-INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
-                         ::testing::ValuesIn(switchable({Rule::kColdActivation, Rule::kLastWriter, Rule::kMarkerMarks,
-                                                         Rule::kMarkerClock, Rule::kMarkerPromise})),
-                         name_of_disabled_rule);
-#endif
 
 // Runs the restart stress test over `provider` and returns its error.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,

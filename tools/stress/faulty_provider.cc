@@ -115,7 +115,7 @@ void FaultyProvider::maybe_apply_delayed() {
 }
 
 void FaultyProvider::maybe_resurrect(const CacheKey& key) {
-  if (!capabilities_.may_resurrect || !chance(faults_.resurrect)) return;
+  if (!chance(faults_.resurrect)) return;
   const GetResult old = provider_->get(key, Deadline::in_ms(kDelayedTimeoutMs));
   if (old && *old) defer({key, (*old)->str(), {}, {}});
 }

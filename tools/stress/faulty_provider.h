@@ -28,7 +28,7 @@ struct ProviderFaults {
   uint32_t lose_response = 0;  // takes effect but times out
   uint32_t delay_write = 0;    // a put or erase times out and takes effect later
   uint32_t slow = 0;           // sleeps for up to max_slow_us before or after the call
-  uint32_t resurrect = 0;      // an erased or overwritten entry reappears later; requires may_resurrect
+  uint32_t resurrect = 0;      // an erased or overwritten entry reappears later
   bool offline = false;        // every get, put and erase fails until go_online()
   int64_t max_slow_us = 300;
 
@@ -65,11 +65,6 @@ class FaultyProvider final : public CacheProvider {
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override { return provider_->health(deadline); }
-  std::string incarnation() const override { return provider_->incarnation(); }
-  void watch_incarnation(std::function<void()> changed) override { provider_->watch_incarnation(std::move(changed)); }
-  void watch_reconnect(std::function<void()> reconnected) override {
-    provider_->watch_reconnect(std::move(reconnected));
-  }
   Result<void> close(Deadline deadline) override { return provider_->close(deadline); }
 
  private:

@@ -23,7 +23,6 @@ class FileProvider final : public CacheProvider {
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override { return "file"; }  // constant, because no write is ever lost
   Result<void> close(Deadline deadline) override;
 
  private:

@@ -242,12 +242,11 @@ Json report_json(const StressReport& report, const std::string& script) {
                {"hits", report.hits},
                {"provider_faults", report.provider_faults},
                {"delayed_writes", report.delayed_writes},
-               {"new_epochs", report.new_epochs},
+               {"revalidated", report.revalidated},
                {"elapsed_ms", report.elapsed_ms}};
   if (report.restarts.started > 0) {
     json["processes"] = report.restarts.started;
     json["killed"] = report.restarts.killed;
-    json["warm"] = report.restarts.warm;
     json["delayed_across_restarts"] = report.restarts.delayed_across_restarts;
   }
   json["violations"] = report.violations;

@@ -8,7 +8,6 @@ namespace {
 
 constexpr size_t kMinOutlineSteps = 2;  // each outline is twice as long as the previous one
 constexpr size_t kMaxOutlineSteps = 16;
-constexpr size_t kSmallTableRecords = 1'000;
 
 uint32_t traits_of(const StressSetting& setting) {
   uint32_t traits = 0;
@@ -17,12 +16,11 @@ uint32_t traits_of(const StressSetting& setting) {
   if (setting.limit_capabilities) setting.limit_capabilities(limited);
   set_if(Trait::remote, !limited.zero_copy || !limited.enumerates || setting.near_bytes > 0 || setting.persistent);
   set_if(Trait::near, setting.near_bytes > 0);
-  set_if(Trait::expires, setting.domain.default_ttl_ms > 0 || limited.may_resurrect);
-  set_if(Trait::resurrects, limited.may_resurrect);
+  set_if(Trait::expires, setting.domain.default_ttl_ms > 0);
   set_if(Trait::negative_cache, setting.mount.policy.negative_ttl_ms > 0);
   set_if(Trait::revalidate, setting.mount.revalidate_ms > 0);
-  set_if(Trait::small_tables, setting.domain.table.max_path_records <= kSmallTableRecords);
-  set_if(Trait::restarts, setting.recovery || setting.persistent);
+  set_if(Trait::two_nodes, setting.nodes > 1);
+  set_if(Trait::restarts, setting.persistent.has_value());
   return traits;
 }
 

@@ -15,7 +15,7 @@ Result<std::shared_ptr<FileSystem>> open_persistent_database(const std::string& 
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
-  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config);
+  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, backdated_clock());
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
@@ -54,8 +54,8 @@ Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir
 std::vector<StressSetting> restart_settings(const StressSetting& faulty) {
   StressSetting base = faulty;
   base.workload.cold_files = 200;  // each process reads all files twice
-  // These backends are slow, so the bound on delayed calls is longer. A close waits for that bound, so delayed calls
-  // are made rare.
+  // These backends are slow, so the bound on delayed calls is longer. Their paths bypass the cache for
+  // that long, so delayed calls are made rare.
   base.backend_faults.late_apply_bound_ms = 500;
   base.backend_faults.timeout_delayed = 300;
   base.backend_faults.timeout_lost = 100;

@@ -110,8 +110,6 @@ constexpr uint64_t kMinProcesses = 8;
 void draw_shutdown(Random& random, ProcessPlan& plan) {
   const uint64_t end = random.below(100);
   const uint64_t delay_us = random.below(20'000);
-  plan.closes_under_load = random.below(6) == 0;
-  plan.operations_after_close = random.below(6) == 0 ? 100 : 0;
   if (end < 50) return;
   plan.kill_phase = end < 80 ? ProcessPhase::workload_done : end < 90 ? ProcessPhase::closing : ProcessPhase::starting;
   plan.kill_delay_us = static_cast<int64_t>(plan.kill_phase == ProcessPhase::workload_done ? delay_us / 10 : delay_us);
@@ -122,8 +120,8 @@ ProcessPlan draw_plan(Random& random, const RestartReport& history, bool provide
   plan.number = history.started;
   plan.seed = random.next();
   plan.operations = kMinOperations + random.below(kMaxOperations - kMinOperations);
-  // Even a short test must cover a warm start and a kill, so those come first.
-  if (history.warm == 0) return plan;
+  // Even a short test must cover a clean shutdown and a kill, so those come first.
+  if (history.started == 0) return plan;
   if (history.killed == 0) {
     plan.kill_phase = ProcessPhase::workload_done;
     return plan;
@@ -141,7 +139,6 @@ class RestartDriver {
       : setting_(setting), config_(config), counts_(counts), random_(mix64(config.seed ^ 0x11)) {
     const PersistentStorage persistent = *setting.persistent;
     setting_.persistent.reset();
-    setting_.recovery = true;
     setting_.persistent_dir = dir;
     setting_.provider = [persistent, dir] { return persistent.provider(dir); };
     setting_.backend = [persistent, dir] { return persistent.backend(dir); };
@@ -186,8 +183,7 @@ class RestartDriver {
     if (!process.started()) return fail(ErrorCode::internal, "cannot start a writer process");
     const bool killed = supervise(process, plan);
     const int status = process.wait();
-    const std::string name = fmt::format("process {}{}{}", plan.number, counts_.warm.load() ? " (warm start)" : "",
-                                         after_killed_ ? " (after a kill)" : "");
+    const std::string name = fmt::format("process {}{}", plan.number, after_killed_ ? " (after a kill)" : "");
     after_killed_ = status == -SIGKILL;
     counts_.add_to(report_);
     report_.violations = counts_.all.violations.load();

@@ -1,9 +1,9 @@
 // run_with_restarts: a stress test that repeatedly restarts the writing process over one backend and one provider.
 //
-// Each child process inherits the backend's files, the provider's entries, the state directory, and delayed provider
-// writes. It initializes the oracle from the backend and reads everything through the cache, so it detects stale
-// entries of any earlier process. The seed decides how a process ends: a clean shutdown, a close while its threads keep
-// working, or SIGKILL. Some processes start without the provider. A process that hangs or crashes fails the test.
+// Each child process inherits the backend's files, the provider's entries, and delayed provider writes. It initializes
+// the oracle from the backend and reads everything through the cache, so it detects stale entries of any earlier
+// process. The seed decides how a process ends: by a clean shutdown or by SIGKILL. Some processes start without the
+// provider. A process that hangs or crashes fails the test.
 // tests/recovery/random_restarts_test.cc covers external edits between processes.
 // Thread-safety: forks, so the calling process must have no other threads.
 #pragma once

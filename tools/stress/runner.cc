@@ -185,12 +185,12 @@ Result<void> StressConfig::validate() const {
 std::string StressReport::text() const {
   std::string text = fmt::format(
       "setting {} seed {}: {} operations ({} mutations, {} cache hits) in {} ms; {} provider faults, {} "
-      "delayed writes, {} new epochs: {}",
-      setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, delayed_writes, new_epochs,
+      "delayed writes, {} revalidations: {}",
+      setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, delayed_writes, revalidated,
       passed() ? "no violations" : fmt::format("{} VIOLATIONS", violations));
   if (restarts.started > 0) {
-    text += fmt::format("\n  {} processes, {} killed, {} warm starts; {} provider writes delayed across a restart",
-                        restarts.started, restarts.killed, restarts.warm, restarts.delayed_across_restarts);
+    text += fmt::format("\n  {} processes, {} killed; {} provider writes delayed across a restart", restarts.started,
+                        restarts.killed, restarts.delayed_across_restarts);
   }
   if (first_violation) text += "\n" + first_violation->text() + "\n  related operations:";
   for (const std::string& line : history) text += "\n    " + line;
@@ -205,7 +205,7 @@ void StressReport::read_counters(Stack& stack) {
   }
   provider_faults = stack.provider().injected();
   delayed_writes = stack.provider().delayed_writes() + stack.backend().delayed_writes();
-  new_epochs = stack.count(CacheCounter::new_epoch);
+  revalidated = stack.count(CacheCounter::revalidated);
   read_ahead = stack.count(CacheCounter::prefetch_filled);
   restarts.delayed_across_restarts = stack.provider().delayed_across_restarts();
 }

@@ -51,7 +51,6 @@ struct StressConfig {
 struct RestartReport {
   uint64_t started = 0;
   uint64_t killed = 0;
-  uint64_t warm = 0;                     // continued the epoch of the previous process
   uint64_t delayed_across_restarts = 0;  // provider writes that took effect in a later process
 };
 
@@ -63,9 +62,9 @@ struct StressReport {
   uint64_t hits = 0;             // file, listing, stat and negative cache hits
   uint64_t provider_faults = 0;  // injected
   uint64_t delayed_writes = 0;   // provider and backend writes that took effect after a timeout
-  uint64_t new_epochs = 0;
-  uint64_t read_ahead = 0;  // prefetched entries
-  RestartReport restarts;   // all zero unless this is a restart test
+  uint64_t revalidated = 0;      // entries that were reused after a version check
+  uint64_t read_ahead = 0;       // prefetched entries
+  RestartReport restarts;        // all zero unless this is a restart test
   int64_t elapsed_ms = 0;
   uint64_t violations = 0;
   std::optional<Violation> first_violation;

@@ -11,8 +11,8 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kTraitCount> kTraitNames{
-    "remote", "near", "expires", "resurrects", "negative_cache", "revalidate", "small_tables", "restarts"};
+constexpr std::array<std::string_view, kTraitCount> kTraitNames{"remote",     "near",      "expires", "negative_cache",
+                                                                "revalidate", "two_nodes", "restarts"};
 constexpr std::array<std::string_view, kStepKindCount> kStepNames{"operation",
                                                                   "wait",
                                                                   "drain",
@@ -24,6 +24,8 @@ constexpr std::array<std::string_view, kStepKindCount> kStepNames{"operation",
                                                                   "resurrect",
                                                                   "evict",
                                                                   "new_epoch",
+                                                                  "suspect",
+                                                                  "trim_log",
                                                                   "provider_down",
                                                                   "provider_up",
                                                                   "external_edit"};
@@ -211,10 +213,6 @@ Result<void> Script::validate() const {
   if (has_step(StepKind::external_edit) && !has(Trait::expires) && !has(Trait::revalidate)) {
     return invalid("external_edit requires the trait expires or revalidate");
   }
-  if (has_step(StepKind::resurrect) && !has(Trait::resurrects))
-    return invalid("resurrect requires the trait resurrects");
-  if (has(Trait::resurrects) && !(has(Trait::expires) && has(Trait::remote)))
-    return invalid("the trait resurrects requires expires and remote");
   if (has(Trait::near) && !has(Trait::remote)) return invalid("the trait near requires remote");
   for (const ScriptRun& run : runs) {
     if (run.threads.size() > kMaxScriptThreads)

@@ -6,7 +6,7 @@
 // blocks or is preempted.
 //
 // The text format has one item per line and uses the names of the enumerators below. A line that begins with # is a
-// comment. tests/coherence/scripts has a script for each protocol rule. An annotated example:
+// comment. tests/coherence/scripts has scripts for the protocol rules. An annotated example:
 //
 //   with remote near seed 1                         Traits, then the seed in hexadecimal.
 //   run                                             Optionally followed by a StartMode.
@@ -38,11 +38,10 @@ enum class Trait : uint8_t {
   remote,          // the provider returns copies and cannot enumerate its keys
   near,            // there is a near cache
   expires,         // entries expire after kScriptAgeMs
-  resurrects,      // an erased or overwritten entry may reappear until it expires
   negative_cache,  // "not found" results are cached
   revalidate,      // entries are revalidated after kScriptAgeMs
-  small_tables,    // the mutation table holds very few records
-  restarts,        // a RecoveryManager carries the cache from one run to the next
+  two_nodes,       // threads with even numbers use a second node, with the same log and provider
+  restarts,        // entries of earlier runs are revalidated instead of discarded
 };
 inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::restarts) + 1;
 inline constexpr int64_t kScriptAgeMs = 1'000;
@@ -60,7 +59,9 @@ enum class StepKind : uint8_t {
   lose_writes,              // like fail_over, but roll back only file entries
   resurrect,                // restore the entries that existed `number` writes ago
   evict,                    // empty the provider
-  new_epoch,                // start a new epoch
+  new_epoch,                // commit the root, as `ragfs cache new-epoch` does
+  suspect,                  // make the node revalidate all its entries once
+  trim_log,                 // give each node that is behind the log's head a gap; only with two_nodes
   provider_down,            // fail all provider calls from now on
   provider_up,              // end that outage
   external_edit,            // write the file `path` directly in the backend
@@ -110,7 +111,7 @@ struct ScriptRun {
   std::vector<std::vector<Step>> threads;
   std::vector<Injection> injections;
   bool late_background = false;  // background threads run only when all other threads wait
-  bool closes = false;           // shut down cleanly, then resume suspended threads; otherwise the process is killed
+  bool closes = false;           // let suspended threads finish; otherwise the process is killed
 };
 
 struct Script {

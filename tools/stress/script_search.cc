@@ -110,12 +110,7 @@ class ScriptGenerator {
     for (size_t trait = 0; trait < kTraitCount; ++trait) {
       if (random_.below(4) == 0) traits |= 1U << trait;
     }
-    const auto implies = [&](Trait given, Trait implied) {
-      if ((traits & bit(given)) != 0) traits |= bit(implied);
-    };
-    implies(Trait::near, Trait::remote);
-    implies(Trait::resurrects, Trait::remote);
-    implies(Trait::resurrects, Trait::expires);
+    if ((traits & bit(Trait::near)) != 0) traits |= bit(Trait::remote);
     return traits;
   }
 
@@ -165,12 +160,14 @@ class ScriptGenerator {
                                    StepKind::apply_delayed_writes,
                                    StepKind::apply_delayed_mutations,
                                    StepKind::fail_over,
+                                   StepKind::resurrect,
                                    StepKind::new_epoch,
+                                   StepKind::suspect,
                                    StepKind::evict};
     if (!script.has(Trait::remote)) kinds.push_back(StepKind::sweep);
     if (script.has(Trait::restarts))
       kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::provider_down, StepKind::provider_up});
-    if (script.has(Trait::resurrects)) kinds.push_back(StepKind::resurrect);
+    if (script.has(Trait::two_nodes)) kinds.push_back(StepKind::trim_log);
     if (script.has(Trait::expires) || script.has(Trait::revalidate)) {
       kinds.insert(kinds.end(), {StepKind::wait, StepKind::external_edit, StepKind::external_edit});
     }

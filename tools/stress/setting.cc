@@ -13,6 +13,7 @@
 #include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/restart_settings.h"
 #include "tools/stress/scratch.h"
+#include "tools/stress/shared_log.h"
 
 namespace ragfs::stress {
 namespace {
@@ -156,12 +157,8 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   settings.push_back(far);
 
   StressSetting resurrecting = base("resurrecting");
-  resurrecting.limit_capabilities = [](ProviderCapabilities& capabilities) {
-    remote_like(capabilities);
-    capabilities.may_resurrect = true;
-  };
+  resurrecting.limit_capabilities = remote_like;
   resurrecting.provider_faults.resurrect = 20'000;
-  resurrecting.domain.default_ttl_ms = 500;
   settings.push_back(resurrecting);
 }
 
@@ -202,6 +199,22 @@ void add_in_process_settings(std::vector<StressSetting>& settings) {
   settings.push_back(base("in-process-faulty"));
 }
 
+// Each node serves entries that the others have stored.
+void add_multi_node_settings(std::vector<StressSetting>& settings) {
+  StressSetting nodes = base("three-nodes");
+  nodes.nodes = nodes.workload.mounts = 3;
+  settings.push_back(nodes);
+
+  StressSetting gaps = nodes;
+  gaps.name = "three-nodes-with-gaps";
+  gaps.log_trim_interval = 200;
+  gaps.limit_capabilities = remote_like;
+  gaps.near_bytes = uint64_t{1} << 20;
+  gaps.provider_faults.resurrect = 20'000;
+  gaps.mount.policy.negative_ttl_ms = 1'000;
+  settings.push_back(gaps);
+}
+
 std::vector<StressSetting> make_settings() {
   std::vector<StressSetting> settings;
   add_in_process_settings(settings);
@@ -231,10 +244,9 @@ std::vector<StressSetting> make_settings() {
   settings.push_back(negative);
 
   add_revalidating_settings(settings);
+  add_multi_node_settings(settings);
 
   StressSetting small = base("small-tables");
-  small.domain.table = {.max_path_records = 64, .max_subtree_records = 16, .max_marked_keys = 48};
-  small.domain.max_fills = 4;
   small.domain.max_direct_reads = 2;
   small.domain.inflight.max_flights = 3;
   small.domain.max_pending = 32;
@@ -287,40 +299,21 @@ StressSetting with_backend(StressSetting setting, std::function<Result<std::shar
   return setting;
 }
 
-Stack::~Stack() {
-  // Destroy the cache first, because it uses the provider and the backend.
-  mounts_.clear();
-  if (recovery_) recovery_->stop_thread();
-  domain_.reset();
-  recovery_.reset();
-}
-
-Result<DomainStart> Stack::start_recovery(const StressSetting& setting) {
-  DomainStart start;
-  if (setting.recovery) {
-    RecoveryConfig config;
-    config.state_dir = setting.persistent_dir + "/state";
-    if (setting.persistent_dir.empty()) {
-      auto scratch = ScratchDirectory::make();
-      if (!scratch) return std::unexpected(std::move(scratch.error()));
-      scratch_ = *std::move(scratch);
-      config.state_dir = scratch_->path();
-    }
-    config.name_space = setting.domain.name_space;
-    config.pointer_check_ms = 500;
-    config.call_timeout_ms = 200;
-    config.retry_ms = 50;
-    recovery_ = std::make_unique<RecoveryManager>(std::move(config), provider_);
-    if (!setting.persistent_dir.empty()) {  // checks that a killed process does not leave the backend locked
-      const Result<LockKind> locked = recovery_->lock_backend({hash64(watched_->traits().identity), {}});
-      if (!locked) return std::unexpected(locked.error());
-    }
-    start = recovery_->start();
+Result<void> Stack::start_nodes(const StressSetting& setting) {
+  for (uint32_t i = 0; i < setting.nodes; ++i) {
+    Result<std::shared_ptr<CacheProvider>> near = open_near_cache(setting.near_bytes);
+    if (!near) return std::unexpected(std::move(near.error()));
+    domains_.push_back(std::make_shared<CoherenceDomain>(setting.domain, provider_, Clock::system(), *std::move(near)));
   }
-  Result<std::shared_ptr<CacheProvider>> near = open_near_cache(setting.near_bytes);
-  if (!near) return std::unexpected(std::move(near.error()));
-  start.near = *std::move(near);
-  return start;
+  CachedMountConfig mount = setting.mount;
+  if (setting.nodes > 1) {
+    mount.use.make_coordinator =
+        std::bind_front(&SharedLog::join, std::make_shared<SharedLog>(setting.log_trim_interval));
+  }
+  for (uint32_t i = 0; i < setting.workload.mounts; ++i) {
+    mounts_.push_back(std::make_shared<CachedFileSystem>(watched_, domains_[i % setting.nodes], mount));
+  }
+  return {};
 }
 
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend) {
@@ -359,13 +352,7 @@ Result<std::unique_ptr<Stack>> Stack::build(const StressSetting& setting, uint64
   stack->provider_ =
       std::make_shared<FaultyProvider>(*std::move(provider), setting.provider_faults, capabilities, mix64(seed ^ 0xf));
   if (!setting.persistent_dir.empty()) stack->provider_->persist_delayed_writes(setting.persistent_dir + "/late");
-  Result<DomainStart> start = stack->start_recovery(setting);
-  if (!start) return std::unexpected(std::move(start.error()));
-  stack->domain_ = std::make_shared<CoherenceDomain>(setting.domain, stack->provider_, Clock::system(), *start);
-  for (uint32_t i = 0; i < setting.workload.mounts; ++i) {
-    stack->mounts_.push_back(std::make_shared<CachedFileSystem>(stack->watched_, stack->domain_, setting.mount));
-  }
-  if (stack->recovery_) stack->recovery_->attach(*stack->domain_);
+  if (auto started = stack->start_nodes(setting); !started) return std::unexpected(std::move(started.error()));
   return stack;
 }
 
@@ -376,7 +363,8 @@ std::vector<FileSystem*> Stack::mounts() const {
 }
 
 uint64_t Stack::count(CacheCounter counter) const {
-  uint64_t sum = domain_->counters().read(counter);
+  uint64_t sum = 0;
+  for (const auto& domain : domains_) sum += domain->counters().read(counter);
   for (const auto& mount : mounts_) sum += mount->count(counter);
   return sum;
 }

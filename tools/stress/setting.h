@@ -1,7 +1,7 @@
 // StressSetting: the provider, backend, faults and cache options of a stress run. Stack: the objects built from a
 // setting.
 //
-// From top to bottom, a stack has CachedFileSystem mounts, a CoherenceDomain with a FaultyProvider, and a
+// From top to bottom, a stack has CachedFileSystem mounts, one CoherenceDomain per node, a FaultyProvider, and a
 // WatchedFileSystem that reports to the Oracle.
 // Thread safety: build and destroy a Stack on one thread. Its parts are thread-safe.
 #pragma once
@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/recovery/recovery_manager.h"
 #include "tools/stress/faulty_provider.h"
 #include "tools/stress/oracle.h"
 #include "tools/stress/watched_file_system.h"
@@ -37,7 +36,8 @@ struct StressSetting {
   // Optional. Weakens the capabilities that the provider reports.
   std::function<void(ProviderCapabilities&)> limit_capabilities;
   uint64_t near_bytes = 0;  // size of the near cache; 0 = none
-  bool recovery = false;    // use a RecoveryManager, as a real process does
+  uint32_t nodes = 1;  // the mounts are divided among this many nodes, which share a log, the provider and the backend
+  uint64_t log_trim_interval = 0;  // see SharedLog
   // If set, the run is a restart test (restarts.h), which derives `provider` and `backend` from this.
   std::optional<PersistentStorage> persistent;
   std::string persistent_dir;  // the directory that the processes of a restart test share, or empty
@@ -67,21 +67,15 @@ StressSetting with_backend(StressSetting setting, std::function<Result<std::shar
 // Writes the initial files of the layout. Does nothing if the backend is not empty, as after a restart.
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend);
 
-class ScratchDirectory;
-
 class Stack {
  public:
   // Errors: config, and those of the provider and the backend.
   static Result<std::unique_ptr<Stack>> build(const StressSetting& setting, uint64_t seed);
-  ~Stack();
 
   Oracle& oracle() { return oracle_; }
   const Layout& layout() const { return *layout_; }
   WatchedFileSystem& backend() { return *watched_; }
   FaultyProvider& provider() { return *provider_; }
-  CoherenceDomain& domain() { return *domain_; }
-  // Returns nullptr unless `setting.recovery` was set.
-  RecoveryManager* recovery() { return recovery_.get(); }
   std::vector<FileSystem*> mounts() const;
   uint64_t count(CacheCounter counter) const;
   // Disables all faults and cancels delayed backend mutations. Delayed provider writes may still take effect.
@@ -89,15 +83,13 @@ class Stack {
 
  private:
   Stack() = default;
-  // Starts the RecoveryManager and creates the near cache, if the setting has them.
-  Result<DomainStart> start_recovery(const StressSetting& setting);
+  Result<void> start_nodes(const StressSetting& setting);
+
   Oracle oracle_;
   std::unique_ptr<Layout> layout_;
   std::shared_ptr<WatchedFileSystem> watched_;
   std::shared_ptr<FaultyProvider> provider_;
-  std::shared_ptr<ScratchDirectory> scratch_;  // the temporary state directory, or nullptr
-  std::unique_ptr<RecoveryManager> recovery_;  // outlives the domain
-  std::shared_ptr<CoherenceDomain> domain_;
+  std::vector<std::shared_ptr<CoherenceDomain>> domains_;
   std::vector<std::shared_ptr<CachedFileSystem>> mounts_;
 };
 

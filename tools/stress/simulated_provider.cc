@@ -47,7 +47,6 @@ void SimulatedProvider::fail_over(uint64_t writes, bool files_only) {
     state.merge(current);
   }
   entries_.restore(std::move(state));
-  entries_.new_incarnation();
 }
 
 void SimulatedProvider::resurrect(uint64_t writes) {

@@ -29,7 +29,7 @@ class SimulatedProvider final : public CacheProvider {
 
   // The following methods implement script steps.
   void apply_delayed();
-  // Undoes the last `writes` writes and starts a new incarnation. With `files_only`, rolls back only file entries.
+  // Undoes the last `writes` writes. With `files_only`, rolls back only file entries.
   void fail_over(uint64_t writes, bool files_only);
   // Restores the entries that existed `writes` writes ago, and keeps all other entries.
   void resurrect(uint64_t writes);
@@ -46,8 +46,6 @@ class SimulatedProvider final : public CacheProvider {
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline /*deadline*/) override { return reachable(); }
-  std::string incarnation() const override { return entries_.incarnation(); }
-  void watch_incarnation(std::function<void()> changed) override { entries_.watch_incarnation(std::move(changed)); }
   Result<void> close(Deadline /*deadline*/) override { return {}; }
 
  private:

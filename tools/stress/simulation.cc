@@ -15,12 +15,11 @@
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
-#include "ragfs/cache/recovery/recovery_manager.h"
 #include "ragfs/clock.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tools/stress/executor.h"
-#include "tools/stress/scratch.h"
 #include "tools/stress/setting.h"
+#include "tools/stress/shared_log.h"
 #include "tools/stress/simulated_provider.h"
 
 namespace ragfs::stress {
@@ -46,6 +45,12 @@ struct Actor {
   bool finished = false;
 };
 
+struct Node {
+  std::shared_ptr<CoherenceDomain> domain;
+  std::shared_ptr<CachedFileSystem> cached;
+  std::unique_ptr<Executor> executor;
+};
+
 thread_local Actor* current_actor = nullptr;  // nullptr on background threads
 
 WatchedFileSystem::Fault backend_fault(std::optional<Effect> effect) {
@@ -62,7 +67,6 @@ WatchedFileSystem::Fault backend_fault(std::optional<Effect> effect) {
 ProviderCapabilities capabilities_of(const Script& script) {
   ProviderCapabilities capabilities;
   capabilities.zero_copy = capabilities.enumerates = !script.has(Trait::remote);
-  capabilities.may_resurrect = script.has(Trait::resurrects);
   return capabilities;
 }
 
@@ -73,10 +77,7 @@ CoherenceConfig domain_config(const Script& script) {
   config.sweep_interval_ms = 0;
   config.retry_first_ms = 10;
   config.hot_keys = false;
-  config.verify_inherited = script.has(Trait::revalidate);
-  config.table = {.max_path_records = 64, .max_subtree_records = 64, .max_marked_keys = 64};
-  if (script.has(Trait::small_tables))
-    config.table = {.max_path_records = 8, .max_subtree_records = 1, .max_marked_keys = 4};
+  config.verify_inherited = script.has(Trait::revalidate) || script.has(Trait::restarts);
   return config;
 }
 
@@ -118,6 +119,7 @@ class Simulation {
 
  private:
   Result<void> create_backend_and_provider();
+  Node start_node(const ScriptRun& run);
   void start_process(const ScriptRun& run);
   void simulate_run(const ScriptRun& run);
   void stop_process(const ScriptRun& run);
@@ -140,7 +142,6 @@ class Simulation {
   const Layout layout_;
   SimulationReport report_;
   Actor driver_{.thread = SIZE_MAX};
-  std::shared_ptr<ScratchDirectory> scratch_;  // the state directory, if the script has restarts
   std::shared_ptr<WatchedFileSystem> backend_;
   std::shared_ptr<SimulatedProvider> provider_;
   int64_t edits_expire_ns_ = 0;  // when reads must reflect the last external edit; 0 = none pending
@@ -151,11 +152,9 @@ class Simulation {
   std::vector<std::unique_ptr<Actor>> actors_;
   std::vector<Thread> threads_;
   bool resume_all_ = false;
-  bool killed_ = false;  // the remaining calls of the process have no effect
-  std::unique_ptr<RecoveryManager> recovery_;
-  std::shared_ptr<CoherenceDomain> domain_;
-  std::shared_ptr<CachedFileSystem> cached_;
-  std::unique_ptr<Executor> executor_;
+  bool killed_ = false;             // the remaining calls of the process have no effect
+  std::shared_ptr<SharedLog> log_;  // nullptr with one node
+  std::vector<Node> nodes_;
 };
 
 Result<void> Simulation::create_backend_and_provider() {
@@ -174,10 +173,6 @@ Result<void> Simulation::create_backend_and_provider() {
   });
   provider_ = std::make_shared<SimulatedProvider>([this](std::string_view point) { return reach(point); },
                                                   capabilities_of(script_));
-  if (!script_.has(Trait::restarts)) return {};
-  auto scratch = ScratchDirectory::make();
-  if (!scratch) return std::unexpected(std::move(scratch.error()));
-  scratch_ = *std::move(scratch);
   return {};
 }
 
@@ -222,20 +217,24 @@ void Simulation::record_violation(std::optional<Violation> violation) {
 void Simulation::run_step(const Step& step, size_t reader) {
   const uint64_t number = step.op.number;
   const bool needs_cache = step.kind == StepKind::operation || step.kind == StepKind::drain ||
-                           step.kind == StepKind::sweep || step.kind == StepKind::new_epoch;
-  if (needs_cache && domain_ == nullptr) return;
+                           step.kind == StepKind::sweep || step.kind == StepKind::new_epoch ||
+                           step.kind == StepKind::suspect;
+  if (needs_cache && nodes_.empty()) return;
+  const Node* const node = needs_cache ? &nodes_[(reader + 1) % nodes_.size()] : nullptr;
   switch (step.kind) {
-    case StepKind::operation: return record_violation(executor_->run(step.op, reader).violation);
+    case StepKind::operation: return record_violation(node->executor->run(step.op, reader).violation);
     case StepKind::wait: return scheduler_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
-    case StepKind::drain: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
-    case StepKind::sweep: return (void)domain_->invalidation_worker().sweep();
+    case StepKind::drain: return (void)node->domain->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
+    case StepKind::sweep: return (void)node->domain->invalidation_worker().sweep();
     case StepKind::apply_delayed_writes: return provider_->apply_delayed();
     case StepKind::apply_delayed_mutations: return (void)backend_->apply_delayed();
     case StepKind::fail_over: return provider_->fail_over(number, false);
     case StepKind::lose_writes: return provider_->fail_over(number, true);
     case StepKind::resurrect: return provider_->resurrect(number);
     case StepKind::evict: return provider_->evict();
-    case StepKind::new_epoch: return domain_->new_epoch();
+    case StepKind::new_epoch: return (void)node->domain->new_epoch();
+    case StepKind::suspect: return node->cached->suspect(PathView());
+    case StepKind::trim_log: return log_ ? log_->trim() : void();
     case StepKind::provider_down: return provider_->set_down(true);
     case StepKind::provider_up: return provider_->set_down(false);
     case StepKind::external_edit: break;
@@ -271,41 +270,41 @@ void Simulation::verify_all_paths() {
       Operation op;
       op.kind = kind;
       op.path = index;
-      record_violation(executor_->run(op, 0).violation);
+      for (const Node& node : nodes_) record_violation(node.executor->run(op, 0).violation);
     }
   }
 }
 
 // Process runs.
 
+Node Simulation::start_node(const ScriptRun& run) {
+  std::shared_ptr<CacheProvider> near;
+  if (script_.has(Trait::near)) {
+    EmbeddedConfig memory;
+    memory.dram_bytes = uint64_t{1} << 20;
+    near = EmbeddedProvider::create(memory).value();
+  }
+  CachedMountConfig mount = mount_config(script_);
+  mount.enabled = run.start_mode != StartMode::cache_off;
+  if (log_) mount.use.make_coordinator = std::bind_front(&SharedLog::join, log_);
+  Node node;
+  node.domain = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), near);
+  node.cached = std::make_shared<CachedFileSystem>(backend_, node.domain, mount);
+  node.executor = std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{node.cached.get()}, backend_->backend(),
+                                             /*backend_fails=*/true, /*strict=*/false);
+  return node;
+}
+
 void Simulation::start_process(const ScriptRun& run) {
   provider_->set_client_dead(false);
   provider_->set_down(run.start_mode == StartMode::bypassed);
   current_actor = nullptr;  // attribute the startup calls to thread 0
   scheduler_.set_new_thread_priority(run.late_background ? kLateBackgroundPriority : kBackgroundPriority);
-  DomainStart start;
-  if (script_.has(Trait::restarts)) {
-    RecoveryConfig config;
-    config.state_dir = scratch_->path();
-    config.pointer_check_ms = 5'000;
-    config.retry_ms = 50;
-    config.off = run.start_mode == StartMode::cache_off;
-    recovery_ = std::make_unique<RecoveryManager>(config, provider_);
-    (void)recovery_->lock_backend({hash64(backend_->traits().identity), {}});
-    start = recovery_->start();
+  if (script_.has(Trait::two_nodes)) {
+    if (!log_) log_ = std::make_shared<SharedLog>();  // it outlives the run, as if a third node kept it
+    nodes_.push_back(start_node(run));
   }
-  if (script_.has(Trait::near)) {
-    EmbeddedConfig memory;
-    memory.dram_bytes = uint64_t{1} << 20;
-    start.near = EmbeddedProvider::create(memory).value();
-  }
-  domain_ = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), start);
-  CachedMountConfig mount = mount_config(script_);
-  mount.enabled = run.start_mode != StartMode::cache_off;
-  cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, mount);
-  if (recovery_) recovery_->attach(*domain_);
-  executor_ = std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(),
-                                         /*backend_fails=*/true, /*strict=*/false);
+  nodes_.push_back(start_node(run));
   scheduler_.set_new_thread_priority(std::nullopt);
   current_actor = &driver_;
   scheduler_.set_priority(kDriverPriority);
@@ -321,7 +320,7 @@ void Simulation::wait_for_threads() {
 
 void Simulation::verify_after_drain() {
   verify_all_paths();
-  (void)domain_->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
+  for (const Node& node : nodes_) (void)node.domain->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
   verify_all_paths();
   provider_->apply_delayed();
   verify_all_paths();
@@ -350,12 +349,6 @@ void Simulation::simulate_run(const ScriptRun& run) {
 
 void Simulation::stop_process(const ScriptRun& run) {
   const bool is_last = &run == &script_.runs.back();
-  if (!is_last && run.closes && recovery_) {
-    current_actor = nullptr;
-    (void)recovery_->close(Deadline::in_ms(kDrainTimeoutMs));
-    current_actor = &driver_;
-    scheduler_.set_priority(kDriverPriority);
-  }
   killed_ = !is_last && !run.closes;
   provider_->set_client_dead(killed_);
   resume_all_ = true;
@@ -365,11 +358,7 @@ void Simulation::stop_process(const ScriptRun& run) {
   current_run_ = nullptr;
   provider_->set_down(false);
   if (is_last) verify_after_drain();
-  executor_.reset();
-  cached_.reset();
-  if (recovery_) recovery_->stop_thread();
-  domain_.reset();
-  recovery_.reset();
+  nodes_.clear();
 }
 
 }  // namespace

@@ -131,7 +131,7 @@ Result<void> WorkloadConfig::validate() const {
   if (auto ok = in_range("hot_per_mille", hot_per_mille, 0, 1000); !ok) return ok;
   if (auto ok = in_range("mutations_per_mille", mutations_per_mille, 0, 1000); !ok) return ok;
   if (auto ok = in_range("subtrees_per_mille", subtrees_per_mille, 0, 1000); !ok) return ok;
-  return in_range("mounts", mounts, 1, 2);
+  return in_range("mounts", mounts, 1, 8);
 }
 
 Layout::Layout(const WorkloadConfig& config, Oracle& oracle) {

@@ -6,16 +6,13 @@
 #include <sstream>
 #include <utility>
 
-#include "ragfs/base/hash.h"
 #include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
 namespace {
 
 constexpr int64_t kProgressPollMs = 1;
-constexpr int64_t kWorkAfterCloseMs = 5;
 constexpr int64_t kCloseTimeoutMs = 5'000;
-constexpr int64_t kShortCloseTimeoutMs = 50;  // under load or during an outage, the cache may never drain
 constexpr int64_t kKillTimeoutMs = 20'000;
 constexpr std::string_view kOutlineSeparator = "outline";
 
@@ -35,13 +32,7 @@ class WriterProcess {
     if (!plan_.verify_only) config.while_running = [this](Stack& running) { control_workload(running); };
     counts_.phase.store(ProcessPhase::working);
     StressReport report = run_on_stack(stack, setting, config);
-    if (report.passed() && !closed_) {
-      close(stack, offline_ ? kShortCloseTimeoutMs : kCloseTimeoutMs);
-      config.while_running = {};
-      config.operations = plan_.operations_after_close;
-      config.seed = mix64(plan_.seed);
-      if (plan_.operations_after_close > 0) report = run_on_stack(stack, setting, config);
-    }
+    counts_.phase.store(ProcessPhase::closing);
     (void)stack.provider().close(Deadline::in_ms(kCloseTimeoutMs));
     counts_.publish(stack);
     return report;
@@ -60,7 +51,6 @@ class WriterProcess {
       if (!offline_ || done < plan_.outage_operations) continue;
       offline_ = false;
       stack.provider().go_online();
-      stack.recovery()->check_now();  // the monitor thread might not retry before the workload ends
     }
     counts_.phase.store(ProcessPhase::workload_done);
     const Deadline kill_deadline = Deadline::in_ms(kKillTimeoutMs);
@@ -68,16 +58,6 @@ class WriterProcess {
       idle_until(Deadline::in_ms(kProgressPollMs));
       counts_.publish(stack);
     }
-    if (!plan_.closes_under_load || has_violation()) return;
-    close(stack, kShortCloseTimeoutMs);
-    idle_until(Deadline::in_ms(kWorkAfterCloseMs));
-  }
-
-  // Shuts the cache down cleanly. If the clean marker cannot be written, the next start is cold.
-  void close(Stack& stack, int64_t timeout_ms) {
-    closed_ = true;
-    counts_.phase.store(ProcessPhase::closing);
-    (void)stack.recovery()->close(Deadline::in_ms(timeout_ms));
   }
 
   const StressConfig& config_;
@@ -85,15 +65,13 @@ class WriterProcess {
   ProcessCounts& counts_;
   const uint64_t earlier_operations_;
   bool offline_ = plan_.outage_operations > 0;
-  bool closed_ = false;
 };
 
 }  // namespace
 
 void ProcessCounts::begin_process() {
   phase.store(ProcessPhase::starting);
-  warm.store(false);
-  for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &new_epochs, &read_ahead}) {
+  for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &revalidated, &read_ahead}) {
     count->store(0);
   }
 }
@@ -105,18 +83,17 @@ void ProcessCounts::publish(Stack& stack) {
   provider_faults.store(current.provider_faults);
   delayed_writes.store(current.delayed_writes);
   delayed_across_restarts.store(current.restarts.delayed_across_restarts);
-  new_epochs.store(current.new_epochs);
+  revalidated.store(current.revalidated);
   read_ahead.store(current.read_ahead);
 }
 
 void ProcessCounts::add_to(StressReport& report) const {
   ++report.restarts.started;
-  report.restarts.warm += warm.load() ? 1 : 0;
   report.restarts.delayed_across_restarts += delayed_across_restarts.load();
   report.hits += hits.load();
   report.provider_faults += provider_faults.load();
   report.delayed_writes += delayed_writes.load();
-  report.new_epochs += new_epochs.load();
+  report.revalidated += revalidated.load();
   report.read_ahead += read_ahead.load();
 }
 
@@ -129,7 +106,6 @@ int run_writer_process(const StressSetting& setting, const StressConfig& config,
     *text = stack.error().text();
     return kProcessFailed;
   }
-  counts.warm.store((*stack)->recovery()->report().warm);
   const StressReport report = WriterProcess(config, plan, counts).run(**stack, adjusted);
   if (report.passed()) return kProcessPassed;
   *text = report.first_violation->text();

@@ -22,9 +22,7 @@ struct ProcessPlan {
   uint64_t operations = 0;  // the workload ends after this many
   // The provider is offline for this many operations after the start.
   uint64_t outage_operations = 0;
-  bool closes_under_load = false;       // threads keep working during the close and briefly after it
-  uint64_t operations_after_close = 0;  // run after a close without load; they bypass the cache
-  bool verify_only = false;             // only verify all paths, with faults disabled
+  bool verify_only = false;  // only verify all paths, with faults disabled
   // If set, the parent kills the process kill_delay_us after it reaches this phase. For workload_done, the threads keep
   // working until the kill.
   std::optional<ProcessPhase> kill_phase;
@@ -36,12 +34,11 @@ struct ProcessCounts {
   StressCounts all;  // totals of all processes
   // The remaining fields describe the current process.
   std::atomic<ProcessPhase> phase;
-  std::atomic<bool> warm;
   std::atomic<uint64_t> hits;
   std::atomic<uint64_t> provider_faults;
   std::atomic<uint64_t> delayed_writes;
   std::atomic<uint64_t> delayed_across_restarts;
-  std::atomic<uint64_t> new_epochs;
+  std::atomic<uint64_t> revalidated;
   std::atomic<uint64_t> read_ahead;
 
   void begin_process();

@@ -1,0 +1,218 @@
+// Scenarios for the rules about aliases, versions and clocks (rule_scenarios.h).
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <thread>
+
+#include "ragfs/backends/local/local_file_system.h"
+#include "tests/coherence/hooked_file_system.h"
+#include "tests/coherence/rule_scenarios.h"
+#include "tests/coherence/watched_fixture.h"
+
+namespace ragfs {
+namespace {
+
+class CacheRules : public WatchedFixture {
+ public:
+  // Runs one scenario in a new fixture.
+  static bool run(bool (CacheRules::*scenario)()) {
+    CacheRules fixture;
+    fixture.SetUp();
+    const bool stale = (fixture.*scenario)();
+    fixture.TearDown();
+    return stale;
+  }
+
+  bool no_put_after_alias_write();
+  bool stat_plain_entries();
+  bool filled_at_before_backend();
+  bool future_expired();
+  bool racy_timestamp();
+  bool inherited_listings();
+  bool inherited_discard();
+  bool shared_verifies();
+  bool write_through_no_mark();
+  bool fresh_position();
+
+ private:
+  void TestBody() override {}
+  bool is_stale(std::string_view path) { return read(path) != read_backend(path); }
+  // Starts over, with "old" in the backend's /d/f and an empty cache.
+  void begin(CoherenceConfig config = {}, CachedMountConfig mount = {}) {
+    open_watched(std::move(config), std::move(mount), 60'000, clock_);
+    put_in_backend("/d/f", "old");
+  }
+  static CachedMountConfig revalidated() {
+    CachedMountConfig mount;
+    mount.revalidate_ms = 1'000;
+    return mount;
+  }
+
+  // Runs ahead of the backend's clock, so that no file looks recently modified.
+  ManualClock clock_{Clock::system().wall_ns() + 60'000'000'000};
+};
+
+// One file is written concurrently through two names. Reads must return the write that reached the backend last.
+bool CacheRules::no_put_after_alias_write() {
+  std::string root = "/tmp/ragfs_alias_XXXXXX";
+  EXPECT_NE(::mkdtemp(root.data()), nullptr);
+  LocalConfig config;
+  config.root_dir = root;
+  backend = std::shared_ptr<FileSystem>(LocalFileSystem::open(config).value());
+  put_in_backend("/real/f", "old");
+  std::filesystem::create_directory_symlink("real", root + "/link");
+  open_watched_over({}, {});
+  auto paused = PausePoints::arm("mutation.after_backend");
+  std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
+  EXPECT_TRUE(paused->wait_for_arrival());
+  EXPECT_TRUE(write("/link/f", "second"));
+  paused->release();
+  writer.join();
+  const bool stale = is_stale("/real/f");
+  std::filesystem::remove_all(root);
+  return stale;
+}
+
+bool CacheRules::stat_plain_entries() {
+  close_watched();
+  char name[] = "/tmp/ragfs_rule_XXXXXX";
+  EXPECT_NE(::mkdtemp(name), nullptr);
+  const std::string root = name;
+  LocalConfig config;
+  config.root_dir = root;
+  auto local = LocalFileSystem::open(config);
+  EXPECT_TRUE(local);
+  backend = std::shared_ptr<FileSystem>(*std::move(local));
+  provider = std::make_shared<ScriptedProvider>();
+  open_watched_over({}, {});
+  EXPECT_TRUE(write("/f", "bytes"));
+  std::filesystem::create_symlink("f", root + "/l");
+  (void)list("/");
+  const bool stale = *cached->stat(ctx, path_of("/l")) != *backend->stat(ctx, path_of("/l"));
+  std::filesystem::remove_all(root);
+  return stale;
+}
+
+// An external edit follows right after the backend call of a slow write. A script does the same with a fill.
+bool CacheRules::filled_at_before_backend() {
+  begin({}, revalidated());
+  PausePoints::set_handler("mutation.before_publish", [&] {
+    put_in_backend("/d/f", "edited behind the cache");
+    clock_.advance_ms(10'000);
+  });
+  EXPECT_TRUE(write("/d/f", "written"));
+  return is_stale("/d/f");
+}
+
+// The wall clock has stepped back since the fill, so the entry's age is unknown.
+bool CacheRules::future_expired() {
+  ManualClock clock(1'700'000'000'000'000'000);
+  CoherenceConfig config;
+  config.default_ttl_ms = 10'000;
+  open_watched(config, {}, 60'000, clock);
+  put_in_backend("/d/f", "old");
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  const std::string key(key_of("/d/f", ObjectKind::file).text());
+  const std::string object = *provider->peek(key);
+  auto decoded = decode_envelope(object, true);
+  EXPECT_TRUE(decoded);
+  decoded->info.filled_at_ns += 3'600'000'000'000;
+  decoded->info.expires_at_ns += 3'600'000'000'000;
+  provider->poke(key, encode_envelope(decoded->info, decoded->payload) + std::string(decoded->payload));
+  clock.advance_ms(60'000);
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
+}
+
+// A file that changes twice within one tick of its timestamps.
+bool CacheRules::racy_timestamp() {
+  ManualClock clock(Clock::system().wall_ns());
+  open({}, {});
+  const auto coarse = std::make_shared<HookedFileSystem>(backend);
+  coarse->set_fixed_version("same tick");
+  backend = coarse;
+  open_watched_over({}, revalidated(), 60'000, clock);
+  put_in_backend("/d/f", "old");
+  (void)read("/d/f");
+  put_in_backend("/d/f", "new");
+  clock.advance_ms(10'000);
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
+}
+
+// A file is added to a directory between two runs.
+bool CacheRules::inherited_listings() {
+  begin();
+  EXPECT_EQ(list("/d"), "f");
+  put_in_backend("/d/g", "new");
+  open_watched_over({}, {}, 60'000, clock_);
+  return list("/d") != "f g";
+}
+
+// The file is replaced between two runs by one with the same version, as by restoring a backup.
+bool CacheRules::inherited_discard() {
+  const auto restored = std::make_shared<HookedFileSystem>(backend);
+  restored->set_fixed_version("restored");
+  backend = restored;
+  CoherenceConfig config;
+  config.verify_inherited = false;
+  open_watched_over(config, {}, 60'000, clock_);
+  put_in_backend("/d/f", "old");
+  (void)read("/d/f");
+  put_in_backend("/d/f", "new");
+  open_watched_over(config, {}, 60'000, clock_);
+  return is_stale("/d/f");
+}
+
+bool CacheRules::shared_verifies() {
+  CachedMountConfig mount;
+  mount.use.shared = true;
+  begin({}, mount);
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  return is_stale("/d/f");
+}
+
+// Another program overwrites the file, and the change is reported before the write commits.
+bool CacheRules::write_through_no_mark() {
+  begin();
+  PausePoints::set_handler("mutation.after_backend", [&] {
+    put_in_backend("/d/f", "changed behind");
+    cached->suspect(path_of("/d"));
+  });
+  EXPECT_TRUE(write("/d/f", "written"));
+  return is_stale("/d/f");
+}
+
+// The entry's stamp is the head of the log when an outside change is reported.
+bool CacheRules::fresh_position() {
+  begin();
+  (void)read("/d/f");
+  put_in_backend("/d/f", "changed behind");
+  EXPECT_TRUE(cached->on_outside_change(path_of("/d/f"), false, false));
+  return is_stale("/d/f");
+}
+
+}  // namespace
+
+std::vector<RuleScenario> cache_rule_scenarios() {
+  const auto of = [](bool (CacheRules::*scenario)()) { return std::bind_front(CacheRules::run, scenario); };
+  return {
+      {Rule::kNoPutAfterAliasWrite, of(&CacheRules::no_put_after_alias_write)},
+      {Rule::kStatPlainEntries, of(&CacheRules::stat_plain_entries)},
+      {Rule::kFilledAtBeforeBackend, of(&CacheRules::filled_at_before_backend)},
+      {Rule::kFutureExpired, of(&CacheRules::future_expired)},
+      {Rule::kRacyTimestamp, of(&CacheRules::racy_timestamp)},
+      {Rule::kInheritedListings, of(&CacheRules::inherited_listings)},
+      {Rule::kInheritedDiscard, of(&CacheRules::inherited_discard)},
+      {Rule::kSharedVerifies, of(&CacheRules::shared_verifies)},
+      {Rule::kWriteThroughNoMark, of(&CacheRules::write_through_no_mark)},
+      {Rule::kFreshPosition, of(&CacheRules::fresh_position)},
+  };
+}
+
+}  // namespace ragfs
