@@ -55,7 +55,7 @@ ragfs_test(openviking FOLDERS openviking/provider SOURCES ../openviking/provider
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
 ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
-ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_stress)
+ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_coordination_epoch ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host ragfs_openviking)
