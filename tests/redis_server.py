@@ -7,11 +7,16 @@ import signal
 import subprocess
 import tempfile
 import time
+from pathlib import Path
 
 from support import reserved_port, wait_until
 
 
 class RedisServer:
+    def __init__(self, *arguments: str, config: str = ""):
+        """`arguments` are further options of the server. `config` is the text of its configuration file."""
+        self._arguments, self._config = arguments, config
+
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self.port = stack.enter_context(reserved_port())
@@ -27,9 +32,11 @@ class RedisServer:
 
     def start(self) -> None:
         """Starts the server. It loads the last snapshot that SAVE wrote, if there is one."""
-        self.process = subprocess.Popen(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
-                                         "--dir", self.dir, "--enable-debug-command", "local"],
-                                        stdout=subprocess.DEVNULL)
+        config = Path(self.dir, "redis.conf")
+        config.write_text(self._config)
+        self.process = subprocess.Popen(["redis-server", config, "--port", str(self.port), "--bind", "127.0.0.1",
+                                         "--save", "", "--dir", self.dir, "--enable-debug-command", "local",
+                                         *self._arguments], stdout=subprocess.DEVNULL)
         if not wait_until(lambda: self.cli("PING") == "PONG"):
             self.kill()
             raise RuntimeError("redis-server did not respond to PING")

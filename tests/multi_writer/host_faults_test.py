@@ -1,0 +1,158 @@
+"""Three hosts read and write one bucket while processes, Redis and the network fail. An oracle checks every read.
+
+Each fault has its own tree, because repeated failures of one tree lengthen its backoff to minutes.
+"""
+
+import contextlib
+import functools
+from collections import Counter
+
+import pytest
+
+import history
+from failover_groups import ClusterGroup, SentinelGroup
+from hosts import Host
+from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
+from redis_server import RedisServer
+from s3_test import minio  # noqa: F401 (a fixture)
+from support import FULL, stress_seed
+
+pytestmark = [pytest.mark.integration, pytest.mark.serial]
+
+OPERATIONS = 1_000_000 if FULL else 60_000
+PAST_LEASES_S = 2.5
+PAST_INTENTS_S = 32 if FULL else PAST_LEASES_S
+
+
+class Standalone:
+    def __init__(self, stack: contextlib.ExitStack):
+        self.server = stack.enter_context(RedisServer())
+        self.servers, self.settings = [self.server], {"endpoints": [self.server.url]}
+
+
+def s3_link(node: Node):
+    return node.host.links[port_of(node.tree[1]["endpoint"])]
+
+
+def kill_and_stop(run: Run, _redis: Standalone) -> None:
+    """kill -9 and SIGSTOP during a write, which reaches the bucket afterwards."""
+    first, second, third = run.nodes
+    s3_link(first).hold("requests", b"PUT ")
+    run.kill(first)
+    run.advance([second, third])
+    s3_link(first).heal()
+    run.advance([second, third])
+    run.restart(first)
+    run.advance()
+
+    s3_link(second).hold("requests", b"PUT ")
+    with second.stopped():
+        s3_link(second).heal()
+        run.advance([first, third], seconds=PAST_INTENTS_S)
+
+
+def restart(run: Run, redis: Standalone) -> None:
+    """Redis returns with an old copy of the log and of the cache."""
+    assert redis.server.cli("SAVE") == "OK"
+    run.advance()
+    redis.server.kill()
+    redis.server.start()
+
+
+def flush(_run: Run, redis: Standalone) -> None:
+    assert redis.server.cli("FLUSHALL") == "OK"
+
+
+def failover(run: Run, redis: SentinelGroup | ClusterGroup) -> None:
+    """One host reaches only the old primary, which keeps answering. The others reach only the new one."""
+    stranded, *others = run.nodes
+    stranded.call("workload.set_writing", False)
+    for server in redis.servers:
+        if server is not redis.old:
+            stranded.host.links[server.port].cut()
+    redis.split()
+    for node in others:
+        node.host.links[redis.old.port].cut()
+    run.advance(others, run.nodes, PAST_LEASES_S)
+    stranded.call("workload.set_writing", True)
+    run.advance()
+    assert [server.cli("ROLE").split()[0] for server in (redis.old, redis.new)] == ["master", "master"]
+    redis.demote_old_primary()
+    for node in run.nodes:
+        for link in node.host.links.values():
+            link.heal()
+
+
+def partitions(run: Run, redis: Standalone) -> None:
+    """One host at a time loses one direction of one link. The held data arrives late."""
+    first, second, third = run.nodes
+    first.call("workload.set_writing", False)
+    first.host.links[redis.server.port].hold("replies")
+    run.advance([second, third], run.nodes, PAST_LEASES_S)
+    first.host.links[redis.server.port].heal()
+    first.call("workload.set_writing", True)
+
+    s3_link(second).hold("replies")
+    run.advance([first, third], seconds=PAST_LEASES_S)
+    s3_link(second).heal()
+
+    third.host.links[redis.server.port].hold("requests")
+    run.advance()
+    third.host.links[redis.server.port].heal()
+
+
+# The slowest come first. The last column says whether the fault must end the epoch.
+FAULTS = {"Sentinel failover": (SentinelGroup, failover, True), "Cluster failover": (ClusterGroup, failover, True),
+          "partitions": (Standalone, partitions, True), "Redis restart": (Standalone, restart, True),
+          "kill and stop": (Standalone, kill_and_stop, False), "FLUSHALL": (Standalone, flush, True)}
+
+
+def run_fault(name: str, provider: str, endpoint: str, seed: int, operations: int) -> Counter:
+    group, inject, ends_epoch = FAULTS[name]
+    with contextlib.ExitStack() as stack:
+        redis, tree = group(stack), new_s3_tree(endpoint)
+        cache = ({"provider": "redis", "redis": redis.settings} if provider == "redis"
+                 else {"coordination": {"redis": redis.settings}})
+        ports = [port_of(endpoint), *(server.port for server in redis.servers)]
+        nodes = [stack.enter_context(Node(tree, stack.enter_context(Host(ports)), cache, UNLOCKED)) for _ in range(3)]
+        run = Run(nodes, seed)
+        run.wait_until_cached("redis")
+        epoch_changes = nodes[-1].coordination()["epoch_changes"]
+        inject(run, redis)
+        run.advance()
+        run.wait_until_cached("redis")
+        assert not ends_epoch or nodes[-1].coordination()["epoch_changes"] > epoch_changes, "the fault had no effect"
+
+        # The links count the requests independently of the nodes' own statistics.
+        def backend_reads() -> int:
+            return sum(s3_link(node).requests[kind] for node in nodes for kind in ("GET", "HEAD", "epoch"))
+
+        wait_for(lambda: backend_reads() < run.totals()["reads"] * 0.75, lambda: f"{backend_reads()} backend reads")
+        return run.finish(operations) + Counter(backend_reads=backend_reads())
+
+
+def test_no_stale_read_and_no_lost_write(minio):
+    seed = stress_seed(1)
+    providers = ("embedded", "redis")
+    cases = [(name, provider) for number, name in enumerate(FAULTS) for provider in providers
+             if FULL or provider == providers[number % 2]]
+    results = concurrently({f"{name}, {provider} cache": functools.partial(
+        run_fault, name, provider, minio, seed, OPERATIONS // len(cases) + 1) for name, provider in cases}, jobs=4)
+    results["total"] = total = sum(results.values(), Counter())
+    for name, totals in results.items():
+        print(f"{summary(name, totals)}; {totals['backend_reads'] / totals['reads']:.3f} backend reads per read")
+    assert total["reads"] + total["writes"] >= OPERATIONS
+    assert total["hits"] / total["reads"] >= (0.7 if FULL else 0.45)
+
+
+def test_oracle_detects_hosts_that_miss_each_others_writes(minio):
+    """Hosts with nested prefixes have separate logs, so each sees the other's writes as outside changes."""
+    plugin, outer = new_s3_tree(minio)
+    inner = {**outer, "prefix": f"{outer['prefix']}/inner"}
+    with (Host() as one, Host() as other, Node((plugin, outer), one, options=UNLOCKED) as first,
+          Node((plugin, inner), other, options=UNLOCKED) as second):
+        run = Run([first, second], 1, roots=["/local/inner", "/local"])
+        run.wait_until_cached("host")
+        for _ in range(3):
+            run.advance()
+        assert history.READ in {event.kind for _, event, _ in run.stop()}

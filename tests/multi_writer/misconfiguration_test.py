@@ -1,0 +1,155 @@
+"""A misconfigured host makes the others slow but not stale. They report the mode and its reason, and recover."""
+
+import contextlib
+import functools
+import itertools
+import json
+import re
+
+import pytest
+
+from git_s3_test import proxy
+from hosts import Host
+from nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
+from ragfs_server import Server
+from redis_server import RedisServer
+from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+
+pytestmark = [pytest.mark.integration, pytest.mark.serial]
+
+FILE = "/api/v1/files?path=/tree/file"
+VERSIONS = itertools.count()
+
+
+class Replica:
+    """`ragfs serve` on a host of its own, with a prefix of the bucket at /tree. It ends with `stack`."""
+
+    def __init__(self, stack, endpoint: str, prefix: str, redis: RedisServer | None = None, **coordination):
+        host = stack.enter_context(Host())
+        s3 = {"bucket": "tree", "endpoint": endpoint, "prefix": prefix, "access_key_id": KEY,
+              "secret_access_key_env": "SECRET"}
+        if redis:
+            coordination["redis"] = {"endpoints": [redis.url]}
+        self.server = stack.enter_context(host.call(
+            Server, mounts=f"      - {json.dumps({'path': '/tree', 'type': 's3fs', 's3': s3})}\n",
+            cache=json.dumps({"coordination": coordination} if coordination else {}),
+            environment={"SECRET": SECRET, **host.variables}))
+        assert self.server.url, self.server.start_error
+
+    def write(self) -> bytes:
+        data = b"%06d" % next(VERSIONS)
+        status, _, body = self.server.request("PUT", FILE, data)
+        assert status == 200, body
+        return data
+
+    def check(self, expected: bytes) -> None:
+        assert self.server.request("GET", FILE)[::2] == (200, expected), self.server.stderr()
+
+    def stats(self) -> dict:
+        return self.server.json("GET", "/api/v1/cache/stats")[1]
+
+    def is_hit(self, expected: bytes) -> bool:
+        before = self.stats()
+        self.check(expected)
+        after = self.stats()
+        return after["hits"] - before["hits"] > after["counters"]["revalidated"] - before["counters"]["revalidated"]
+
+    def reports(self, mode: str, reason: str = "") -> bool:
+        """Whether the statistics, /health, the metric and the log all show `mode`. `reason` is a regular expression."""
+        state, health = self.stats()["coordination"]["/tree"], self.server.json("GET", "/health")[1]
+        metrics = self.server.request("GET", "/metrics")[2].decode()
+        gauges = re.findall(r'^ragfs_cache_coordination_mode\{.*mount="/tree".*mode="(\w+)".*\} 1$', metrics, re.M)
+        lines = re.findall(r"action=coordination mount=/tree mode=(\w+)(.*)", self.server.stderr())
+        if state["mode"] != mode or gauges != [mode] or not lines or lines[-1][0] != mode:
+            return False
+        if mode != "revalidate":
+            return health["status"] == "healthy"
+        texts = (state["reason"], lines[-1][1], " ".join(health["problems"]))
+        return health["status"] == "degraded" and all(re.search(reason, text) for text in texts)
+
+    def wait_for_mode(self, expected: bytes, mode: str, reason: str = "") -> None:
+        wait_for(lambda: self.is_hit(expected) == (mode != "revalidate") and self.reports(mode, reason),
+                 lambda: f"{mode}: {self.server.json('GET', '/health')}\n{self.server.stderr()}")
+
+
+def second_host(endpoint: str, has_redis: bool, change: str, reason: str) -> None:
+    """A second host joins with one wrong setting, and is then replaced by a correct one."""
+    prefix = new_s3_tree(endpoint)[1]["prefix"]
+    with contextlib.ExitStack() as stack:
+        redis = stack.enter_context(RedisServer()) if has_redis else None
+        mode = "redis" if has_redis else "host"
+        first = Replica(stack, endpoint, prefix, redis)
+        data = first.write()
+        first.wait_for_mode(data, mode)
+        with contextlib.ExitStack() as inner:
+            spelling = endpoint.replace("127.0.0.1", "localhost") if change == "endpoint" else endpoint
+            its_redis = inner.enter_context(RedisServer()) if change == "another Redis" else redis
+            second = Replica(inner, spelling, prefix, None if change == "no Redis" else its_redis)
+            second.wait_for_mode(data, "revalidate", reason)
+            first.wait_for_mode(data, mode)  # a host that only reads disturbs nobody
+            for writer, reader in [(second, first), (first, second)] * 3:
+                data = writer.write()
+                reader.check(data)
+                reader.check(data)
+
+            def is_reported() -> bool:  # the first host retries its log after a backoff
+                first.check(second.write())
+                return first.reports("revalidate", r"\w") and second.reports("revalidate", r"\w")
+
+            wait_for(is_reported, first.server.stderr)
+        data = first.write()
+        first.wait_for_mode(data, mode)
+        if has_redis:
+            corrected = Replica(stack, endpoint, prefix, redis)
+            data = corrected.write()
+            for replica in (first, corrected):
+                replica.wait_for_mode(data, "redis")
+
+
+def unwritable_record(endpoint: str, status: int) -> None:
+    """The store rejects the epoch record with `status`, until it is repaired."""
+    is_broken = True
+
+    def intercept(request, forward):
+        return status if is_broken and request.command == "PUT" and ".ragfs-epoch" in request.path else forward()
+
+    with proxy(endpoint, intercept) as store, contextlib.ExitStack() as stack:
+        prefix = new_s3_tree(endpoint)[1]["prefix"]
+        first, second = Replica(stack, store, prefix), Replica(stack, store, prefix)
+        for writer, reader in [(first, second), (second, first)] * 2:
+            data = writer.write()
+            reader.check(data)
+            reader.wait_for_mode(data, "revalidate", r"coordination\.single_host")
+        alone = Replica(stack, store, f"{prefix}-other", single_host=True)
+        alone.wait_for_mode(alone.write(), "host")
+        second.server.stop()
+        is_broken = False
+        first.wait_for_mode(first.write(), "host")
+
+
+def container(directory) -> None:
+    """A container with its own /dev/shm writes to a local directory, and then exits."""
+    tree = local_tree(directory)
+    with Host() as host, Node(tree) as outside:
+        outside.call("write", "/local/file", b"0")
+        outside.wait_for_hit("/local/file", b"0")
+        with Node(tree, host) as inside:
+            for number, (writer, reader) in enumerate([(inside, outside), (outside, inside)] * 3, 1):
+                writer.call("write", "/local/file", b"%d" % number)
+                assert [reader.content("/local/file") for _ in range(2)] == [b"%d" % number] * 2
+            wait_for(lambda: "mode=revalidate" in outside.log(), outside.log)
+            assert outside.coordination()["mode"] == "revalidate" and outside.coordination()["reason"]
+        outside.wait_for_hit("/local/file", b"6")
+        wait_for(lambda: outside.coordination()["mode"] == "host", outside.coordination)
+
+
+def test_misconfiguration_is_slow_but_never_stale(minio, tmp_path):
+    concurrently({
+        "second host without Redis": functools.partial(second_host, minio, True, "no Redis", "(?i)redis"),
+        "two hosts without Redis": functools.partial(second_host, minio, False, "no Redis", "(?i)redis"),
+        "another Redis": functools.partial(second_host, minio, True, "another Redis", "(?i)redis"),
+        "another spelling": functools.partial(second_host, minio, True, "endpoint", "endpoint"),
+        "no conditional writes": functools.partial(unwritable_record, minio, 501),
+        "no permission": functools.partial(unwritable_record, minio, 403),
+        "container": functools.partial(container, tmp_path / "tree"),
+    })

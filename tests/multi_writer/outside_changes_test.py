@@ -1,0 +1,187 @@
+"""Changes by other programs become visible with the default settings.
+
+A test of a time bound sleeps for that time and then reads once, so a slow machine cannot fail it.
+"""
+
+import contextlib
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+import upstream
+from database_servers import postgresql  # noqa: F401 (a fixture)
+from hosts import Host
+from nodes import Node, local_tree, new_s3_tree, wait_for
+from s3_test import minio, minio_process  # noqa: F401 (a fixture)
+from support import reserved_port, run
+
+REVALIDATE_S = 60
+EVENT_TIMEOUT_S = 40  # less than REVALIDATE_S, so only an inotify event can explain the change
+
+
+def expect(node: Node, path: str, content: bytes | None) -> None:
+    """Waits until the file has `content` and its parent's listing agrees. The file must then be cached again."""
+    parent, name = path.rsplit("/", 1)
+    wait_for(lambda: node.content(path) == content, lambda: f"{path} is {node.content(path)}", EVENT_TIMEOUT_S)
+    wait_for(lambda: (name in node.names(parent)) == (content is not None), lambda: node.names(parent), EVENT_TIMEOUT_S)
+    if content is not None:
+        node.wait_for_hit(path, content)
+
+
+def git(root: Path, *arguments: str) -> None:
+    run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=root,
+        env={"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull})
+
+
+def test_editors_and_git(tmp_path):
+    root = tmp_path / "tree"
+    with Node(local_tree(root)) as node:
+        (root / "docs" / "deep").mkdir(parents=True)
+        file, path = root / "docs" / "deep" / "a.md", "/local/docs/deep/a.md"
+        file.write_bytes(b"created")
+        expect(node, path, b"created")
+        git(root, "init")
+        git(root, "add", ".")
+        git(root, "commit", "-m", "first")
+
+        with file.open("r+b") as editor:
+            editor.write(b"inplace")
+        expect(node, path, b"inplace")
+        (root / "saved").write_bytes(b"renamed")
+        (root / "saved").rename(file)
+        expect(node, path, b"renamed")
+        node.call("write", "/local/docs/b.md", b"own")
+        expect(node, "/local/docs/b.md", b"own")
+        git(root, "add", ".")
+        git(root, "commit", "-m", "second")
+
+        git(root, "checkout", "HEAD~")
+        expect(node, path, b"created")
+        expect(node, "/local/docs/b.md", None)
+
+        (root / "docs").rename(root / "moved")
+        wait_for(lambda: node.content(path) is None and "docs" not in node.names("/local"), node.log, EVENT_TIMEOUT_S)
+        expect(node, "/local/moved/deep/a.md", b"created")
+        (root / "moved" / "deep" / "a.md").write_bytes(b"changed")
+        expect(node, "/local/moved/deep/a.md", b"changed")
+
+        # Events arrive in order, so the event of our own write has been handled once the later edit is visible.
+        node.call("write", "/local/own.md", b"own")
+        (root / "moved" / "deep" / "a.md").write_bytes(b"edited again")
+        expect(node, "/local/moved/deep/a.md", b"edited again")
+        misses = node.call("cache_stats")["misses"]
+        assert node.content("/local/own.md") == b"own"
+        assert node.call("cache_stats")["misses"] == misses
+        assert node.coordination()["mode"] == "host"
+
+
+def test_queue_overflow_and_replaced_root(tmp_path):
+    root = tmp_path / "tree"
+    with Node(local_tree(root)) as node, Node(local_tree(root), RAGFS_CACHE="off") as uncached:
+        for name in ("a", "b", "file"):
+            (root / name).write_bytes(b"old")
+        expect(node, "/local/file", b"old")
+        with node.stopped(), (root / "a").open("r+b") as a, (root / "b").open("r+b") as b:
+            for _ in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
+                for file in (a, b):  # the kernel merges equal consecutive events
+                    os.pwrite(file.fileno(), b"x", 0)
+            (root / "file").write_bytes(b"new")
+            (root / "unwatched").mkdir()
+            (root / "unwatched" / "file").write_bytes(b"old")
+        expect(node, "/local/file", b"new")
+        expect(node, "/local/unwatched/file", b"old")
+        (root / "unwatched" / "file").write_bytes(b"new")
+        expect(node, "/local/unwatched/file", b"new")
+
+        root.rename(tmp_path / "previous")
+        root.mkdir()
+        wait_for(lambda: node.coordination()["mode"] == "revalidate", node.coordination, EVENT_TIMEOUT_S)
+        for content in (b"one", b"two"):
+            for directory in (root, tmp_path / "previous"):
+                (directory / "file").write_bytes(content + directory.name.encode())
+            assert node.content("/local/file") == uncached.content("/local/file")
+
+
+@pytest.mark.integration
+@pytest.mark.serial
+def test_at_most_half_of_the_watches_are_used(tmp_path, stack):
+    def watches(node: Node) -> int:
+        count = 0
+        for file in Path(f"/proc/{node.pid}/fdinfo").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                count += file.read_text().count("inotify wd:")
+        return count
+
+    host = stack.enter_context(Host())
+    host.set_kernel_file("/proc/sys/fs/inotify/max_user_watches", "1024")
+    root = tmp_path / "tree"
+    for number in range(400):
+        (root / str(number)).mkdir(parents=True)
+    (root / "399" / "file").write_bytes(b"0")
+    watching = stack.enter_context(Node(local_tree(root), host))
+    watching.wait_for_hit("/local/399/file", b"0")
+    limited = stack.enter_context(Node(local_tree(root), host))
+    wait_for(lambda: "max_user_watches" in limited.coordination()["reason"], limited.coordination)
+    assert 400 < watches(watching) + watches(limited) <= 512
+    for content in (b"1", b"22", b"333"):
+        (root / "399" / "file").write_bytes(content)
+        assert limited.content("/local/399/file") == content
+        expect(watching, "/local/399/file", content)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("backend", ["s3", "sqlite"])
+def test_writes_of_upstreams_module(backend, request, tmp_path):
+    tree = (new_s3_tree(request.getfixturevalue("minio")) if backend == "s3"
+            else ("sqlfs", {"backend": "sqlite", "db_path": f"{tmp_path}/tree.db"}))
+    with Node(tree) as node, Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other:
+        node.call("write", "/local/docs/a.md", b"old")
+        node.wait_for_hit("/local/docs/a.md", b"old")
+        for name in (".abstract.md", ".overview.md"):
+            assert name not in node.names("/local/docs")
+            assert node.content(f"/local/docs/{name}") is None
+            other.call("write", f"/local/docs/{name}", b"summary")
+            time.sleep(1)
+            assert node.content(f"/local/docs/{name}") == b"summary"
+
+        for number, (acquire, path) in enumerate((("pathlock_acquire_exact", "/local/docs/a.md"),
+                                                  ("pathlock_acquire_tree", "/local/docs"))):
+            content = b"%03d" % number
+            other.call("write", "/local/docs/a.md", content)
+            lease = node.call(acquire, {}, path, 60.0)
+            assert node.content("/local/docs/a.md") == content
+            node.wait_for_hit("/local/docs/a.md", content)
+            node.call("pathlock_release", {}, lease)
+
+
+@pytest.mark.full
+def test_changes_in_s3_and_sql_appear_within_a_minute(postgresql, mariadb, tmp_path, stack):
+    port = stack.enter_context(reserved_port())
+    stack.enter_context(minio_process(tmp_path / "minio", port))
+    s3 = new_s3_tree(f"http://127.0.0.1:{port}")
+    nodes = [stack.enter_context(Node(tree)) for tree in (s3, ("sqlfs", dict(postgresql)), ("sqlfs", dict(mariadb)))]
+    for node in nodes:
+        for name in ("changed", "removed"):
+            node.call("write", f"/local/{name}", b"old")
+            node.wait_for_hit(f"/local/{name}", b"old")
+        assert "removed" in node.names("/local")
+
+    with Node(s3, module=upstream.directory()) as other:
+        other.call("write", "/local/changed", b"new")
+        other.call("rm", "/local/removed")
+    statements = "UPDATE files SET data = 'new' WHERE path = '/changed'; DELETE FROM files WHERE path = '/removed'"
+    run(["psql", f"postgresql://ragfs@127.0.0.1:{postgresql['port']}/postgres", "-c", statements])
+    run(["mariadb", "--no-defaults", "-h", "127.0.0.1", "-P", str(mariadb["port"]), "tree", "-e", statements])
+
+    deadline = time.monotonic() + REVALIDATE_S
+    while time.monotonic() < deadline:  # hits must not extend the bound
+        for node in nodes:
+            node.content("/local/changed")
+            node.names("/local")
+        time.sleep(1)
+    for node in nodes:
+        assert node.content("/local/changed") == b"new"
+        assert node.content("/local/removed") is None and "removed" not in node.names("/local")
+        node.wait_for_hit("/local/changed", b"new")

@@ -1,0 +1,179 @@
+"""Several processes of the real openviking-server share one tree: workers, replicas, and a rolling restart."""
+
+import collections
+import contextlib
+import itertools
+import json
+import re
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from fake_models import FakeModels
+from hosts import Host
+from openviking_environment import Environment
+from openviking_server import Api, Server, poll, s3_storage
+from s3_test import KEY, SECRET, minio, responds  # noqa: F401 (a fixture)
+from support import BUILD, reserved_port, run
+
+pytestmark = pytest.mark.full
+
+CLIENTS = 3
+
+
+class Deployment:
+    """Creates servers that share the models and a vector database. OpenViking's embedded one allows one process."""
+
+    def __init__(self, stack: contextlib.ExitStack, folder):
+        self.stack, self.folder = stack, folder
+        self.environment = Environment(folder / "venv")
+        self.environment.install()
+        self.models = stack.enter_context(FakeModels())
+        port = stack.enter_context(reserved_port())
+        self.vectors = f"http://127.0.0.1:{port}"
+        command = [self.environment.python, "-m", "uvicorn", "--port", str(port), "--log-level", "warning",
+                   "openviking.storage.vectordb.service.server_fastapi:app"]
+        process = stack.enter_context(subprocess.Popen(command, env=self.environment.variables(folder), cwd=folder))
+        stack.callback(process.kill)
+        poll(lambda: responds(f"{self.vectors}/health"), "the vector database")
+        self._numbers = itertools.count()
+
+    def server(self, storage: dict, ragfs_config: str = "", **variables: str) -> Server:
+        storage = {**storage, "vectordb": {"backend": "http", "url": self.vectors}}
+        return self.stack.enter_context(Server(self.environment, self.folder / f"server{next(self._numbers)}",
+                                               {**self.models.settings(), "storage": storage}, ragfs_config,
+                                               **variables))
+
+
+@pytest.fixture
+def deployment(tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Deployment(stack, tmp_path)
+
+
+class Chat:
+    """Clients that add messages to one session through a load balancer, which never repeats a request.
+
+    After each message, a client reads the session from the next server. It must have all acknowledged messages.
+    """
+
+    def __init__(self, servers: list[Api]):
+        self.servers, self.acknowledged = list(servers), []
+        self._lock, self._active, self._turns = threading.Lock(), collections.Counter(), itertools.count()
+        self._is_running = True
+        servers[0].call("POST", "sessions", {"session_id": "chat"})
+        self._pool = ThreadPoolExecutor(CLIENTS)
+        self._clients = [self._pool.submit(self._talk, number) for number in range(CLIENTS)]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, error_type, *_error):
+        self._is_running = False
+        self._pool.shutdown()
+        if not error_type:
+            self._check_clients()
+            for _ in self.servers:
+                assert sorted(self._messages()) == sorted(self.acknowledged)
+
+    def advance(self, messages: int, until=lambda: True) -> None:
+        goal = len(self.acknowledged) + messages
+        poll(lambda: self._check_clients() or (len(self.acknowledged) >= goal and until()), "messages and hits")
+
+    def replace(self, old: Api, new: Api) -> None:
+        """Sends further requests to `new`, and waits for those that `old` has received."""
+        with self._lock:
+            self.servers[self.servers.index(old)] = new
+        poll(lambda: not self._active[old], "the requests of the old server")
+
+    def _check_clients(self) -> None:
+        for client in self._clients:
+            if client.done():
+                client.result()
+
+    def _call(self, *request):
+        with self._lock:
+            server = self.servers[next(self._turns) % len(self.servers)]
+            self._active[server] += 1
+        try:
+            return server.call(*request)
+        finally:
+            with self._lock:
+                self._active[server] -= 1
+
+    def _messages(self) -> list[str]:
+        return [message["parts"][0]["text"] for message in self._call("GET", "sessions/chat/context")["messages"]]
+
+    def _talk(self, client: int) -> None:
+        for number in itertools.takewhile(lambda _: self._is_running, itertools.count()):
+            self._call("POST", "sessions/chat/messages", {"role": "user", "content": f"{client}.{number}"})
+            self.acknowledged.append(f"{client}.{number}")
+            expected = set(self.acknowledged)
+            assert expected - set(self._messages()) == set()
+
+
+def caching_processes(server: Server, mode: str) -> set[int]:
+    """The processes on the server's tree that are in `mode`, and have had hits without a version check."""
+    output = run([BUILD / "ragfs", "--config", server.folder / "ov.conf", "--json", "cache", "stats"])
+    return {stats["process"]["pid"] for stats in map(json.loads, output.splitlines())
+            if stats["coordination"]["/local"]["mode"] == mode
+            and stats["hits"] - stats["counters"]["revalidated"] >= 10}
+
+
+def stop(server: Server) -> None:
+    server.stop()
+    assert re.findall(r".*\bERROR\b.*", server.log()) == []
+
+
+def test_four_workers(deployment):
+    server = deployment.server({})
+    server.start()  # OpenViking's workers would race to create the vector collection
+    stop(server)
+    server.start("--workers", "4")
+    poll(lambda: server.log().count("session manager") >= 4, "all workers")
+    with Chat([server]) as chat:
+        chat.advance(60, until=lambda: len(caching_processes(server, "host")) == 4)
+    stop(server)
+
+
+def restart_one_by_one(chat: Chat, mode: str, start_successors: list) -> None:
+    """Each successor starts beside the server that it replaces, and has hits before that server stops."""
+
+    def all_have_hits() -> bool:
+        return all(server.process.pid in caching_processes(server, mode) for server in chat.servers)
+
+    chat.advance(20, until=all_have_hits)
+    for old, start in zip(list(chat.servers), start_successors):
+        chat.replace(old, start())
+        chat.advance(10, until=all_have_hits)
+        stop(old)
+        chat.advance(10, until=all_have_hits)
+
+
+def test_rolling_restart_on_a_local_directory(deployment):
+    def start() -> Server:
+        server = deployment.server({"workspace": str(deployment.folder / "workspace")})
+        server.start()
+        return server
+
+    with Chat([start()]) as chat:
+        restart_one_by_one(chat, "host", [start])
+    stop(chat.servers[0])
+
+
+@pytest.mark.serial
+def test_two_hosts_on_one_bucket_and_their_rolling_restart(minio, redis, deployment):
+    config = f"storage: {{agfs: {{cache: {{coordination: {{redis: {{endpoints: ['{redis.url}']}}}}}}}}}}\n"
+
+    def start_on(host: Host) -> Server:
+        server = deployment.server(s3_storage(minio, KEY, SECRET), config)
+        host.call(server.start)
+        return server
+
+    with Host() as one, Host() as other:
+        with Chat([start_on(one), start_on(other)]) as chat:
+            restart_one_by_one(chat, "redis", [lambda: start_on(one), lambda: start_on(other)])
+        for server in chat.servers:
+            stop(server)
