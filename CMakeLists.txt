@@ -54,7 +54,7 @@ ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_locks ragfs_cl
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot
-              DEPS ragfs_locks)
+              DEPS ragfs_coordination ragfs_locks)
 
 ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
 ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
@@ -75,6 +75,7 @@ if(NOT RAGFS_HAVE_REDIS)
 endif()
 ragfs_library(runtime ragfs/runtime PROFILE cold
               DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_locks_redis
+                   ragfs_coordination_host ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis

@@ -89,7 +89,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (slots[i] == kNoSlot) continue;
     if (const CacheHit* const hit = lookups.hit(slots[i])) {
       serve(i, CacheHit(*hit).payload());  // payload() consumes the hit; the copy shares the buffer
-    } else if (reads_.is_known_absent(lookups.target(slots[i]))) {
+    } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {
       for_backend.push_back(i);

@@ -36,7 +36,7 @@ enum class CacheCounter : uint8_t {
   bypass,              // calls that skipped the cache: by policy, on request, or because it is off
   stale_record,        // entries rejected by a path record
   stale_generation,    // entries rejected by a subtree record
-  stale_epoch,         // entries of another epoch
+  stale_epoch,         // entries that the log could not confirm, such as those of an earlier run
   expired,             // entries past their expiry time
   mutation_running,    // entries rejected because a mutation was running
   damaged,             // entries dropped because they were corrupt or belonged to another path
@@ -50,16 +50,14 @@ enum class CacheCounter : uint8_t {
   delete_,                  // deletes confirmed at the first attempt
   delete_failed,            // failed deletes, queued for a retry
   delete_retried,           // retries of failed deletes
-  second_erase,             // deletes repeated because an older fill was running
-  unknown_put,              // puts with an unknown outcome; the key gets an unknown-put mark
-  subtree_generation_bump,  // puts of a subtree's sequence number (the RFC's "generation") to the provider
+  subtree_generation_bump,  // puts of a subtree's log position (the RFC's "generation") to the provider
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,          // entries whose version the backend confirmed
   revalidate_failed,    // entries whose version differed or was unknown
   direct_read,          // backend reads outside single-flight
   direct_read_timeout,  // direct reads that timed out because `max_direct_reads` others were running
-  // Invalidations that did not fit in the InvalidationWorker's queue. Their records stay in the mutation table.
+  // Failed deletes that did not fit in the InvalidationWorker's queue. Lookups still reject their entries.
   retry_queue_overflow,
   cache_not_updated,  // mutations that changed the backend but returned ErrorCode::cache_not_updated (strict mode)
 };
@@ -104,8 +102,6 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "delete",
     "delete_failed",
     "delete_retried",
-    "second_erase",
-    "unknown_put",
     "subtree_generation_bump",
     "subtree_generation_bump_failed",
     "new_epoch",

@@ -2,20 +2,17 @@
 
 #include <utility>
 
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/exception_barrier.h"
 
 namespace ragfs {
 namespace {
 
-// Returns nullptr if the mount does not prefetch. That includes a shared mount (other processes write its backend),
-// where even a hit on a prefetched entry needs a backend call to revalidate it.
+// Returns nullptr if the mount does not prefetch.
 std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& domain) {
   PrefetchExecutor* const executor = domain.prefetch_executor();
-  if (executor == nullptr || !mount.is_cacheable() || mount.is_shared() || domain.in_child()) return nullptr;
-  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.epochs(), domain.tiers(), domain.reader(),
-                                     domain.fills(), *executor);
+  if (executor == nullptr || !mount.is_cacheable()) return nullptr;
+  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(), *executor);
 }
 
 }  // namespace
@@ -26,27 +23,15 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       domain_(std::move(domain)),
       mount_(*backend_, config, domain_->backends(), domain_->clock(), domain_->config().hot_keys),
       read_ahead_(make_read_ahead(mount_, *domain_)),
-      writes_(mount_, domain_->tiers().keys(), domain_->epochs(), domain_->gate(), domain_->recorder(),
-              domain_->writer(), read_ahead_.get(), domain_->config().mutation_lock_timeout_ms),
+      writes_(mount_, *domain_, read_ahead_.get()),
       verifier_(mount_, domain_->reader(), writes_, config.verify_one_in),
       reads_(mount_, domain_->reader(), domain_->fills(), verifier_, read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier()),
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, domain_->read_executor()),
-      // A child of fork() bypasses the cache and has no prefetch threads. The other parts keep their pointers to the
-      // abandoned ReadAhead, but do not use them there.
-      fork_guard_([this] {
-        if (!rule_enabled(Rule::kForkBypassesCache)) return;
-        mount_.set_enabled(false);
-        abandon(&read_ahead_);
-      }) {
-  // While another mounted identity shares files with this one, neither gets cache hits (overlapping_roots.h).
-  if (!domain_->in_child()) domain_->backends().roots().mounted(mount_.identity());
-}
+      outside_changes_(mount_) {}
 
-CachedFileSystem::~CachedFileSystem() {
-  if (!domain_->in_child()) domain_->backends().roots().unmounted(*mount_.identity());
-}
+CachedFileSystem::~CachedFileSystem() = default;
 
 std::vector<Result<WriteResult>> CachedFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   if (const auto distinct = check_distinct(items); !distinct) {

@@ -2,7 +2,7 @@
 //
 // It returns the same results as the backend, only faster. This class is a facade: it builds the parts of the mount on
 // top of a CoherenceDomain and forwards each call to one of them. A mount whose cache is off is wrapped too, so that
-// its mutations are recorded. Control file systems (queuefs, serverinfofs) are never wrapped.
+// its mutations are logged. Control file systems (queuefs, serverinfofs) are never wrapped.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -12,10 +12,10 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/base/fork_guard.h"
 #include "ragfs/cache/batch_reader.h"
 #include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/outside_changes.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
 #include "ragfs/cache/read_path.h"
 #include "ragfs/cache/tree_walker.h"
@@ -27,7 +27,7 @@ namespace ragfs {
 
 class CachedFileSystem final : public FileSystem {
  public:
-  // `config` must be valid.
+  // `config` must be valid. Joins the invalidation log of the backend, unless another mount has done so.
   CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CoherenceDomain> domain,
                    const CachedMountConfig& config);
   ~CachedFileSystem() override;
@@ -123,11 +123,18 @@ class CachedFileSystem final : public FileSystem {
   }
   Result<Path> resolve(const Context& ctx, PathView path) override { return backend_->resolve(ctx, path); }
 
-  // Turns serving and filling on or off. Mutations are recorded either way.
-  void set_enabled(bool enabled) { mount_.set_enabled(enabled && !domain_->in_child()); }
+  // Turns serving and filling on or off. Mutations are logged either way.
+  void set_enabled(bool enabled) { mount_.set_enabled(enabled); }
   bool enabled() const { return mount_.enabled(); }
 
-  // See WritePath, Verifier and CacheWarmer.
+  BackendDomain& identity() const { return *mount_.identity(); }
+  Coordinator& coordinator() const { return *identity().coordinator; }
+
+  // See OutsideChanges, WritePath, Verifier and CacheWarmer.
+  bool on_outside_change(PathView path, bool is_directory, bool renamed_into_place) {
+    return outside_changes_.on_event(path, is_directory, renamed_into_place);
+  }
+  void suspect(PathView subtree) { outside_changes_.suspect(subtree); }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report) {
     return verifier_.verify(ctx, path, report);
@@ -156,7 +163,7 @@ class CachedFileSystem final : public FileSystem {
   BatchReader batches_;
   TreeWalker walker_;
   CacheWarmer warmer_;
-  const ForkGuard fork_guard_;  // turns the cache off in a child of fork()
+  OutsideChanges outside_changes_;
 };
 
 }  // namespace ragfs

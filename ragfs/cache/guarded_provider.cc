@@ -7,7 +7,6 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/range_check.h"
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/jitter.h"
 
 namespace ragfs {
@@ -15,11 +14,6 @@ namespace {
 
 bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
-}
-
-std::unexpected<Error> detached_error(std::string_view provider) {
-  return fail(ErrorCode::would_block,
-              fmt::format("cache provider '{}' is bypassed; try again when the cache is active", provider));
 }
 
 }  // namespace
@@ -87,59 +81,26 @@ Result<GuardedProvider::Slot> GuardedProvider::acquire_slot(Deadline deadline) {
   return Slot(this);
 }
 
-void GuardedProvider::attach(const std::string& incarnation) {
-  MutexLock lock(mutex_);
-  incarnation_ = incarnation;
-  failures_ = 0;
-  end_open_period_locked();
-  BreakerState detached = BreakerState::detached;
-  state_.compare_exchange_strong(detached, BreakerState::closed);
-}
-
-void GuardedProvider::change_state(BreakerState to) {
-  BreakerState current = state_.load();
-  while (current != BreakerState::detached && !state_.compare_exchange_weak(current, to)) {
-  }
-}
-
-void GuardedProvider::check_incarnation() {
-  if (!incarnation_changed_ || !rule_enabled(Rule::kEpochOnIncarnation)) return;
-  const std::string current = provider_->incarnation();
-  {
-    MutexLock lock(mutex_);
-    if (current == incarnation_) return;
-  }
-  // End the epoch before other threads accept responses of this incarnation.
-  incarnation_changed_();
-  MutexLock lock(mutex_);
-  incarnation_ = current;
-}
-
 bool GuardedProvider::probe_if_due() {
-  if (state_.load() == BreakerState::detached) return false;
   {
     MutexLock lock(mutex_);
     if (state_.load() == BreakerState::closed) return true;
     if (state_.load() != BreakerState::open || Clock::system().monotonic_ns() < probe_at_ns_) return false;
-    change_state(BreakerState::probing);
+    state_.store(BreakerState::probing);
   }
   probes_.fetch_add(1, std::memory_order_relaxed);
   const Result<void> healthy = provider_->health(Deadline::in_ms(config_.operation_timeout_ms));
-  {
-    MutexLock lock(mutex_);
-    if (!healthy) {
-      count_error(healthy.error());
-      pause_ms_ = std::min(pause_ms_ * 2, config_.max_pause_ms);
-      open_breaker_locked();
-      return false;
-    }
-    failures_ = 0;
-    pause_ms_ = 0;
-    end_open_period_locked();
-    change_state(BreakerState::closed);
+  MutexLock lock(mutex_);
+  if (!healthy) {
+    count_error(healthy.error());
+    pause_ms_ = std::min(pause_ms_ * 2, config_.max_pause_ms);
+    open_breaker_locked();
+    return false;
   }
-  if (state_.load() != BreakerState::closed) return false;
-  if (on_reconnect_) on_reconnect_();
+  failures_ = 0;
+  pause_ms_ = 0;
+  end_open_period_locked();
+  state_.store(BreakerState::closed);
   return true;
 }
 
@@ -152,7 +113,7 @@ void GuardedProvider::open_breaker_locked() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (open_since_ns_ == 0) open_since_ns_ = now_ns;
   probe_at_ns_ = now_ns + jittered_ns(pause_ms_);
-  change_state(BreakerState::open);
+  state_.store(BreakerState::open);
 }
 
 void GuardedProvider::count_error(const Error& error) {
@@ -212,7 +173,6 @@ R GuardedProvider::guarded_call(LatencyHistogram& latencies, Deadline deadline, 
     return call(until);
   }();
   record_result(result);
-  if (!in_process_) check_incarnation();
   return result;
 }
 
@@ -262,7 +222,6 @@ std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, LatencyH
       return call(batch, until);
     }();
     record_batch(std::span<const R>(batch_results));
-    if (!in_process_) check_incarnation();
     std::ranges::move(batch_results, std::back_inserter(results));
   }
   return results;
@@ -289,14 +248,12 @@ std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> 
 }
 
 Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {
-  if (state() == BreakerState::detached) return detached_error(name());
   Result<uint64_t> erased = provider_->erase_if(predicate, Deadline::never());
   record_result(erased);
   return erased;
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
-  if (state() == BreakerState::detached) return detached_error(name());
   return provider_->erase_prefixes(prefixes, deadline);
 }
 

@@ -6,7 +6,6 @@
 // - open: calls fail immediately with would_block. Nothing was sent, so the outcome of a put is not in doubt.
 // - probing: after a jittered backoff, which doubles up to `max_pause_ms`, one caller runs health(). Success closes the
 //   breaker and failure opens it again.
-// - detached: no calls and no probes until attach(), because the cache has no active epoch.
 //
 // Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
 // provider works. An in-process provider (zero_copy) gets no deadline and no concurrency limit. It makes no network
@@ -40,7 +39,7 @@ struct GuardConfig {
   Result<void> validate() const;
 };
 
-enum class BreakerState : uint8_t { closed, open, probing, detached };
+enum class BreakerState : uint8_t { closed, open, probing };
 
 // A batch counts as one call. For an in-process provider, 1 call in 64 is sampled.
 struct GuardLatencies {
@@ -64,25 +63,11 @@ class GuardedProvider {
 
   std::string_view name() const { return provider_->name(); }
   const ProviderCapabilities& capabilities() const { return capabilities_; }
-  // True if an erased or overwritten value can reappear without a change of incarnation.
-  bool may_resurrect() const { return capabilities_.may_resurrect || provider_->is_behind_proxy(); }
-  std::string incarnation() const { return provider_->incarnation(); }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
   bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }
   // False while the breaker rejects calls. May run a health probe, which blocks for up to one timeout.
   bool is_available() { return state_.load(std::memory_order_acquire) == BreakerState::closed || probe_if_due(); }
   CacheProvider& provider() { return *provider_; }
-
-  // Calls `changed` when a response comes from another incarnation than the one passed to attach(), before that
-  // response is returned. It may run on any thread, and more than once. Set it before the first call.
-  // Not used for in-process providers.
-  void watch_incarnation(std::function<void()> changed) { incarnation_changed_ = std::move(changed); }
-  // Calls `on_reconnect` on any thread when a probe closes the breaker. It must not block. Set it before any call.
-  void watch_reconnect(std::function<void()> on_reconnect) { on_reconnect_ = std::move(on_reconnect); }
-  // Makes all calls fail with would_block. Takes no lock, so a child of fork() may call it.
-  void detach() noexcept { state_.store(BreakerState::detached, std::memory_order_release); }
-  // Ends the detached state and closes the breaker. Responses are expected to come from `incarnation`.
-  void attach(const std::string& incarnation);
 
   // The following methods are those of CacheProvider. A call that takes a deadline ends by that deadline or after
   // operation_timeout_ms, whichever is earlier. Neither applies to an in-process provider.
@@ -107,8 +92,8 @@ class GuardedProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline);
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline);
-  // These two scan the provider. They take no slot, and they run even if the breaker is open, but not while it is
-  // detached. erase_if() is for sweeps and has no deadline.
+  // These two scan the provider. They take no slot, and they run even if the breaker is open.
+  // erase_if() is for sweeps and has no deadline.
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate);
   // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
@@ -142,8 +127,6 @@ class GuardedProvider {
   void count_success();
   void open_breaker_locked() RAGFS_REQUIRES(mutex_);
   void end_open_period_locked() RAGFS_REQUIRES(mutex_);
-  void change_state(BreakerState to);  // does nothing while detached
-  void check_incarnation();
   // Returns `histogram` if this call is sampled, otherwise nullptr.
   LatencyHistogram* timed(LatencyHistogram& histogram) const;
 
@@ -165,12 +148,8 @@ class GuardedProvider {
   LatencyHistogram puts_;
   LatencyHistogram erases_;
 
-  std::function<void()> incarnation_changed_;
-  std::function<void()> on_reconnect_;
-
   mutable Mutex mutex_;
   CondVar slot_free_;
-  std::string incarnation_ RAGFS_GUARDED_BY(mutex_);
   uint32_t active_calls_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint32_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;

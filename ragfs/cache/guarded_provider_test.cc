@@ -43,7 +43,6 @@ class FlakyProvider final : public CacheProvider {
     if (healthy) return {};
     return fail(ErrorCode::unavailable, "injected health failure");
   }
-  std::string incarnation() const override { return "1"; }
   Result<void> close(Deadline) override { return {}; }
 
  private:

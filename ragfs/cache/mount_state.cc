@@ -32,7 +32,7 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
                        const DomainClock& clock, bool tracks_hot_keys)
     : backend_(backend),
       clock_(clock),
-      identity_(backends.get(identity_of(config, backend), config.use)),
+      identity_(backends.attach(identity_of(config, backend), config.use)),
       prefix_(config.identity_prefix == "/" ? "" : config.identity_prefix),
       nested_root_(prefix_.empty() ? nullptr : identity_->nested.add(prefix_)),
       cacheable_(!identity_of(config, backend).empty() && !backend.traits().case_insensitive),
@@ -43,7 +43,6 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       filled_keys_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>()
                                                                                 : nullptr),
       enabled_(config.enabled) {
-  // The clean marker lists only identities with this flag (BackendRegistry::save()).
   if (config.enabled && cacheable_) identity_->cached.store(true);
 }
 

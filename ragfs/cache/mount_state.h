@@ -3,6 +3,7 @@
 // Thread-safety: all methods of MountState may be called from any thread. A MountPath belongs to one call.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <memory>
 #include <optional>
@@ -24,7 +25,7 @@ struct CachedMountConfig {
   std::string identity;               // for keys and records; "" = the backend's own
   std::string identity_prefix = "/";  // the backend's root within the identity, for nested mounts of one tree
   bool enabled = true;
-  IdentityUse use;             // shared, process-local, etc.; applies if this is the identity's first mount
+  IdentityUse use;
   int64_t revalidate_ms = 0;   // older entries are compared with the backend's version; 0 = never
   bool cached_walks = true;    // tree and glob use cached listings instead of the backend's implementation
   bool cached_grep = false;    // grep reads files through the cache and fills it
@@ -38,23 +39,19 @@ struct CachedMountConfig {
 
 class MountState {
  public:
-  // `config` must be valid. `backend` and `clock` must outlive this object.
+  // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.
   MountState(FileSystem& backend, const CachedMountConfig& config, BackendRegistry& backends, const DomainClock& clock,
              bool tracks_hot_keys);
 
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
   const MountPolicy& policy() const { return policy_; }
-  bool is_shared() const { return identity_->use.shared; }  // other processes write the backend too
   // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
   // mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
 
   void set_enabled(bool enabled) { enabled_.store(enabled); }
-  // Switched on, and no other mount shows the same files under another identity.
-  bool enabled() const {
-    return enabled_.load(std::memory_order_relaxed) && identity_->overlaps.load(std::memory_order_acquire) == 0;
-  }
+  bool enabled() const { return enabled_.load(std::memory_order_relaxed); }
   // True once the root of a nested mount has been renamed or removed (nested_roots.h). Callers check it before a call
   // and again after each step that the result depends on.
   bool root_moved() const { return nested_root_ != nullptr && nested_root_->moved(); }
@@ -64,12 +61,18 @@ class MountState {
   // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
-  bool revalidates() const { return revalidate_ns_ != 0; }
+  // These three limit how long an outside change stays unnoticed.
   bool is_due_for_revalidation(int64_t filled_at_ns) const {
-    return revalidates() && clock_.age_ns(filled_at_ns) >= revalidate_ns_;
+    return revalidate_ns_ != 0 && clock_.has_age(filled_at_ns, revalidate_ns_);
   }
-  // How long an external edit may stay unnoticed; INT64_MAX = no limit.
-  int64_t max_age_ns() const { return max_age_ns_; }
+  // False if a listing of this age may no longer prove that `path` is absent.
+  bool trusts_absence(PathView path, int64_t listed_at_ns) const {
+    return !has_short_absence(path) || !clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
+  }
+  // Older reads of `path` are not joined; INT64_MAX = no limit.
+  int64_t max_flight_age_ns(PathView path) const {
+    return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
+  }
 
   // Converts a path of the identity; empty if it lies outside this mount. The result points into the argument.
   std::optional<PathView> to_mount_path(const std::string& identity_path) const;
@@ -93,6 +96,11 @@ class MountState {
 
  private:
   friend class MountPath;
+  // OpenViking polls for the summaries of a new directory, which another program may write.
+  static constexpr int64_t kSummaryAbsenceNs = kNsPerSec;
+  bool has_short_absence(PathView path) const {
+    return revalidate_ns_ != 0 && (path.name() == ".abstract.md" || path.name() == ".overview.md");
+  }
   void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
 
   FileSystem& backend_;

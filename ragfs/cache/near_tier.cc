@@ -19,7 +19,6 @@ NearTier::NearTier(std::shared_ptr<CacheProvider> memory) : memory_(std::move(me
 }
 
 std::optional<Bytes> NearTier::get(const CacheKey& key, bool prefetch) {
-  if (!is_open()) return std::nullopt;
   if (prefetch) return std::move(memory_->peek_many({&key, 1}, Deadline::never()).front()).value_or(std::nullopt);
   GetResult found = memory_->get(key, Deadline::never());
   if (found && found->has_value()) return *std::move(found);
@@ -28,7 +27,6 @@ std::optional<Bytes> NearTier::get(const CacheKey& key, bool prefetch) {
 }
 
 void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter) {
-  if (!is_open()) return;
   const bool stored = memory_->put(key, value, options, Deadline::never()).has_value();
   count(stored ? counter : NearCounter::rejected);
 }

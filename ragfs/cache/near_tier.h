@@ -1,12 +1,10 @@
 // NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/design.md 3.7).
 //
 // It stores the same envelopes as the provider, so the same validation applies. This class only stores and counts:
-// CacheReader validates the entries and CacheWriter deletes them. While the cache is bypassed, the tier is closed and
-// neither returns nor accepts entries.
-// Thread-safety: all methods may be called from any thread. close() takes no lock, so a child of fork() may call it.
+// CacheReader validates the entries and CacheWriter deletes them.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -26,7 +24,7 @@ enum class NearCounter : uint8_t {
   puts,      // entries stored by fills and writes
   rejected,  // puts that failed: too large, or no room
   erases,    // entries deleted
-  clears,    // complete flushes, at a change of epoch
+  clears,    // complete flushes, by CoherenceDomain::new_epoch()
 };
 inline constexpr size_t kNearCounterCount = static_cast<size_t>(NearCounter::clears) + 1;
 
@@ -35,18 +33,13 @@ class NearTier {
   // `memory` must be an in-process provider (zero_copy) that supports get_by_hash() and erase_if().
   explicit NearTier(std::shared_ptr<CacheProvider> memory);
 
-  bool is_open() const noexcept { return open_.load(std::memory_order_acquire); }
-  void open() noexcept { open_.store(true, std::memory_order_release); }
-  void close() noexcept { open_.store(false, std::memory_order_release); }
-
-  // As in CacheProvider. Lookups find nothing while the tier is closed.
-  Bytes get_by_hash(uint64_t key_hash) noexcept { return is_open() ? memory_->get_by_hash(key_hash) : Bytes(); }
+  // As in CacheProvider.
+  Bytes get_by_hash(uint64_t key_hash) noexcept { return memory_->get_by_hash(key_hash); }
   // Counts a miss; CacheReader counts a hit after validation. With `prefetch`, the lookup is neither a miss nor a use.
   std::optional<Bytes> get(const CacheKey& key, bool prefetch = false);
   bool may_hold(uint64_t key_hash) const noexcept { return memory_->may_hold(key_hash); }
   // Adds to `counter` on success. After a failure, the key is absent.
   void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter);
-  // These three also work while the tier is closed.
   void erase(const CacheKey& key);
   void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate);
   void clear();
@@ -57,7 +50,6 @@ class NearTier {
 
  private:
   const std::shared_ptr<CacheProvider> memory_;
-  std::atomic<bool> open_{true};
   StripedCounters<kNearCounterCount> counters_;
 };
 

@@ -2,19 +2,19 @@
 
 namespace ragfs {
 
-std::optional<NegativeCache::Absence> NegativeCache::find(uint64_t id) {
+std::optional<Stamp> NegativeCache::find(uint64_t id) {
   if (size() == 0) return std::nullopt;
   Shard& shard = shard_of(id);
   MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(id);
   if (found == shard.entries.end()) return std::nullopt;
-  if (clock_.monotonic_ns() < found->second.expires_at_ns) return found->second.absence;
+  if (clock_.monotonic_ns() < found->second.expires_at_ns) return found->second.stamp;
   shard.entries.erase(found);
   size_.fetch_sub(1, std::memory_order_relaxed);
   return std::nullopt;
 }
 
-void NegativeCache::insert(uint64_t id, Absence absence, int64_t ttl_ms) {
+void NegativeCache::insert(uint64_t id, Stamp stamp, int64_t ttl_ns) {
   const int64_t now_ns = clock_.monotonic_ns();
   Shard& shard = shard_of(id);
   MutexLock lock(shard.mutex);
@@ -25,24 +25,8 @@ void NegativeCache::insert(uint64_t id, Absence absence, int64_t ttl_ms) {
     size_.fetch_sub(dropped, std::memory_order_relaxed);
     if (dropped == 0) return;
   }
-  const bool added = shard.entries.insert_or_assign(id, Entry{absence, now_ns + ttl_ms * 1'000'000}).second;
+  const bool added = shard.entries.insert_or_assign(id, Entry{stamp, now_ns + ttl_ns}).second;
   if (added) size_.fetch_add(1, std::memory_order_relaxed);
-}
-
-void NegativeCache::erase(uint64_t id) {
-  if (size() == 0) return;
-  Shard& shard = shard_of(id);
-  MutexLock lock(shard.mutex);
-  size_.fetch_sub(shard.entries.erase(id), std::memory_order_relaxed);
-}
-
-void NegativeCache::clear() {
-  if (size() == 0) return;
-  for (Shard& shard : shards_) {
-    MutexLock lock(shard.mutex);
-    size_.fetch_sub(shard.entries.size(), std::memory_order_relaxed);
-    shard.entries.clear();
-  }
 }
 
 }  // namespace ragfs

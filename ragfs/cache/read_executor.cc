@@ -11,11 +11,6 @@ namespace ragfs {
 
 ReadExecutor::~ReadExecutor() {
   std::vector<Thread> threads;
-  if (in_child_.load()) {
-    // The threads do not exist here, and the mutex may be locked.
-    for (Thread& thread : threads_) thread.detach();
-    return;
-  }
   {
     MutexLock lock(mutex_);
     stop_ = true;
@@ -38,7 +33,7 @@ void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t w
 }
 
 void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& work) {
-  if (count <= 1 || width_ <= 1 || in_child_.load()) {
+  if (count <= 1 || width_ <= 1) {
     for (size_t i = 0; i < count; ++i) work(i);
     return;
   }

@@ -31,9 +31,6 @@ class ReadExecutor {
   // Calls work(0) to work(count - 1) in any order and waits for all of them. `work` must not throw.
   void for_each(size_t count, const std::function<void(size_t)>& work);
 
-  // For a child of fork(), in which the threads do not exist.
-  void abandon_in_child() noexcept { in_child_.store(true); }
-
  private:
   static constexpr size_t kMaxTickets = 1024;
   struct Batch {
@@ -53,7 +50,6 @@ class ReadExecutor {
   void run();
 
   const size_t width_;
-  std::atomic<bool> in_child_{false};
   Mutex mutex_;
   CondVar work_available_;
   CondVar worker_finished_;

@@ -3,10 +3,10 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/verifier.h"
+#include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 namespace {
@@ -46,7 +46,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
       count_hit(path, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
-    if (is_known_absent(target)) return fail_at(ErrorCode::not_found, path);
+    if (is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, path);
     count_miss(path, /*triggers_read_ahead=*/true);
   }
   return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
@@ -68,8 +68,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   return data;
 }
 
-// Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached, unless the
-// backend is shared: a file that another process creates would not invalidate the negative entry.
+// Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
 Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
                                       FileMeta* meta) {
   mount_.counters().add(CacheCounter::bypass);
@@ -77,11 +76,11 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& targe
     return meta == nullptr ? mount_.backend().read(ctx, target.path, offset, size)
                            : data_of_file(mount_.backend().read_file(ctx, target.path), meta);
   };
-  if (!mount_.policy().has_negative_only() || !mount_.uses_cache() || mount_.is_shared()) return read_backend();
+  if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (policy.negative_ttl_ms == 0) return read_backend();
-  if (policy.may_hit && is_known_absent(target)) return fail_at(ErrorCode::not_found, target.path);
-  return fills_.read_caching_absence(mount_, target, policy.negative_ttl_ms, read_backend);
+  if (policy.may_hit && is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
+  return fills_.read_caching_absence(ctx, mount_, target, policy.negative_ttl_ms, read_backend);
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, FileMeta* meta) {
@@ -115,33 +114,38 @@ std::optional<CacheHit> ReadPath::find(const Context& ctx, const MountPath& targ
 
 bool ReadPath::needs_revalidation(const LookupResult& found) const {
   return found.hit ? mount_.is_due_for_revalidation(found.hit->envelope.info.filled_at_ns)
-                   : found.old_epoch.has_value();
+                   : found.unconfirmed.has_value();
 }
 
 std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& target, LookupResult found) {
   // If the root of this nested mount was renamed or removed during the lookup, the key now names another file.
   if (mount_.root_moved()) return std::nullopt;
-  // An entry of an old epoch may have missed invalidations, so it is served only if its version is still current.
-  std::optional<CacheHit>& entry = found.hit ? found.hit : found.old_epoch;
+  std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
   if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
-    const auto from_listing = [&] { return listed_version(ctx, target.path); };
-    if (!fills_.revalidate(ctx, mount_, target, *entry, from_listing)) return std::nullopt;
+    if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // a listing has no version
+    if (!fills_.revalidate(ctx, mount_, target, *entry, listed_version(ctx, target))) return std::nullopt;
   }
   return std::move(entry);
 }
 
 // A valid listing has the file's current version, because every mutation of the file invalidates the listing.
-uint64_t ReadPath::listed_version(const Context& ctx, PathView path) {
+std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const MountPath& target) {
+  const PathView path = target.path;
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
-  if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return 0;
+  if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
+  if (!target.at.make_current(ctx.deadline)) return std::nullopt;
   const std::optional<CacheHit> listing = find(ctx, MountPath(mount_, path.parent()), ObjectKind::listing);
   const CachedStat listed = listing ? stat_from_listing(path, *listing) : std::nullopt;
-  return listed && *listed && (*listed)->kind == FileKind::file ? (*listed)->version_hash : 0;
+  if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
+  const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
+  // The file will take the listing's stamp, which is of no use if the file's own records are newer.
+  if (target.at.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
+  return ListedVersion{(*listed)->version_hash, start};
 }
 
-bool ReadPath::is_known_absent(const MountPath& target) {
-  if (!reader_.is_known_absent(target.at) || mount_.root_moved()) return false;
+bool ReadPath::is_known_absent(const Context& ctx, const MountPath& target) {
+  if (!reader_.is_known_absent(target.at, ctx.deadline) || mount_.root_moved()) return false;
   mount_.counters().add(CacheCounter::negative_hit);
   return true;
 }
@@ -238,6 +242,7 @@ CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_lis
   // The name is not listed. An empty listing does not prove not_found: a local directory without search permission can
   // be listed while it is empty, and stat() of a name in it fails with permission_denied.
   if (!mount_.backend().traits().listings_prove_absence || view->size() == 0) return std::nullopt;
+  if (!mount_.trusts_absence(path, parent_listing.envelope.info.filled_at_ns)) return std::nullopt;
   return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path));
 }
 

@@ -48,13 +48,13 @@ class ReadPath {
   std::optional<CacheHit> try_find(const MountPath& target, ObjectKind kind);
   // The blocking lookup of a file, after a non-blocking one has missed.
   std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
-  // True for an entry that is older than `revalidate_ms` or belongs to an earlier epoch. Such an entry is served only
-  // if the backend still has its version. It is then stored again in the current epoch.
+  // True for an entry that is older than `revalidate_ms` or that the log cannot confirm. Such an entry is served only
+  // if the backend still has its version. It is then stored again with a new stamp.
   bool needs_revalidation(const LookupResult& found) const;
   // Returns the entry if it may be served, after revalidating it if necessary.
   std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
   // True if the negative cache holds the path. Counts that as a negative hit.
-  bool is_known_absent(const MountPath& target);
+  bool is_known_absent(const Context& ctx, const MountPath& target);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
   // The same for a listing; also counts the miss.
@@ -64,7 +64,8 @@ class ReadPath {
   CachedStat stat_from_cache(const Context& ctx, PathView path);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   // Empty if the listing cannot answer: the name is a symlink or special file, or the name is missing and the listing
-  // does not prove its absence. That needs a non-empty listing and FileSystemTraits::listings_prove_absence.
+  // does not prove its absence. That needs a non-empty listing, FileSystemTraits::listings_prove_absence and
+  // MountState::trusts_absence().
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
@@ -85,9 +86,9 @@ class ReadPath {
   bool may_serve(int64_t filled_at_ns) const {
     return !mount_.root_moved() && !mount_.is_due_for_revalidation(filled_at_ns);
   }
-  // Returns the hash of the file's version from its parent's cached listing, or 0 if it is unknown. Revalidation uses
-  // it to avoid one backend call per file.
-  uint64_t listed_version(const Context& ctx, PathView path);
+  // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
+  // backend call per file.
+  std::optional<ListedVersion> listed_version(const Context& ctx, const MountPath& target);
   // Answers a stat from the file's entry, or else from its parent's listing. `find_entry(target, kind)` is the lookup.
   template <typename Find>
   CachedStat stat_with(const Context& ctx, PathView path, const Find& find_entry);

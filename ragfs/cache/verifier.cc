@@ -24,8 +24,9 @@ Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, Ob
 // A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
 // mutation may explain it.
 bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
-  const MountPath target(mount_, path);
-  const std::optional<CacheHit> before = reader_.lookup(target.at, kind, ctx.deadline).hit;
+  // Each lookup has its own MountPath, so that the second one sees the mutations of other processes in between.
+  const auto look_up = [&] { return reader_.lookup(MountPath(mount_, path).at, kind, ctx.deadline).hit; };
+  const std::optional<CacheHit> before = look_up();
   if (!before) return true;
   ++report.objects;
   const Result<std::string> expected = read_backend(ctx, path, kind);
@@ -35,7 +36,7 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
     return true;
   }
   if (expected && before->envelope.payload == *expected) return true;
-  const std::optional<CacheHit> after = reader_.lookup(target.at, kind, ctx.deadline).hit;
+  const std::optional<CacheHit> after = look_up();
   if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
   ++report.mismatches;
   if (report.mismatched_paths.size() < VerifyReport::kMaxPaths) report.mismatched_paths.emplace_back(path.text());

@@ -18,13 +18,9 @@ class WritePath;
 
 class Verifier {
  public:
-  // Samples one in `sample_one_in` hits per thread; 0 = none. A mount that revalidates its entries, or whose backend
-  // other processes write, is never sampled: there, an entry may legitimately differ from the backend.
+  // Samples one in `sample_one_in` hits per thread; 0 = none.
   Verifier(MountState& mount, CacheReader& reader, WritePath& writes, uint32_t sample_one_in)
-      : mount_(mount),
-        reader_(reader),
-        writes_(writes),
-        sample_one_in_(mount.revalidates() || mount.is_shared() ? 0 : sample_one_in) {}
+      : mount_(mount), reader_(reader), writes_(writes), sample_one_in_(sample_one_in) {}
 
   // Verifies everything at and below `path`, and adds to `report`.
   // Errors: not_found, timeout (the report is partial), those of WritePath::invalidate().

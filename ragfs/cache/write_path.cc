@@ -1,9 +1,10 @@
 #include "ragfs/cache/write_path.h"
 
 #include <algorithm>
+#include <array>
 #include <concepts>
+#include <deque>
 #include <iterator>
-#include <map>
 #include <type_traits>
 #include <utility>
 
@@ -58,58 +59,42 @@ bool had_no_effect(const Result<void>& result) {
 
 }  // namespace
 
-// One write, of one path or of a batch. The constructor performs step 1 and run() the others.
+// One write, of one path or of a batch.
 class WritePath::Write {
  public:
-  // Step 1: take the locks. A child of fork() caches nothing and needs none.
-  Write(WritePath& writes, const Context& ctx, MutationPlan plan) : writes_(writes), ctx_(ctx) {
-    if (writes_.epochs_.in_child()) return;
-    if (writes_.mount_.root_moved()) {
-      lock_whole_backend();
-    } else {
-      lock(std::move(plan));
-    }
-  }
-
-  // Returns the plan, for invalidations that the caller can determine only under the lock. Returns nullptr if locking
-  // failed, if the whole backend is invalidated anyway, or in a child of fork().
-  MutationPlan* locked_plan() { return mutation_ && locked_ && !whole_backend_ ? &mutation_->plan() : nullptr; }
+  Write(WritePath& writes, const Context& ctx, MutationPlan plan)
+      : writes_(writes), ctx_(ctx), plan_(std::move(plan)) {}
 
   // `call_backend` returns a result, or a vector with one result per change.
   template <typename Call, typename R = std::invoke_result_t<const Call&>>
   R run(std::span<const Change> changes, const Call& call_backend) {
-    if (!mutation_) {
-      // A child of fork() only needs the mutation to be admitted.
-      const Result<MutationGate::Pass> pass = writes_.gate_.enter(*writes_.mount_.identity());
-      return pass ? call_backend() : fail_all<R>(changes.size(), pass.error());
-    }
+    // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
+    if (const Result<void> begun = begin(changes); !begun) return fail_all<R>(changes.size(), begun.error());
 
-    // Step 2: mark the affected entries as running, so that readers bypass them.
-    begin();
-    if (!locked_) return fail_all<R>(changes.size(), locked_.error());
-
-    // Step 3: change the backend.
+    // Step 2: change the backend.
+    const int64_t began_ns = writes_.domain_.clock().now_ns();
     RAGFS_PAUSE_POINT("mutation.before_backend");
     R result = call_backend();
     RAGFS_PAUSE_POINT("mutation.after_backend");
     const auto results = as_batch(result);
     const bool aliased = flags_of(result).aliased;
     const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
-
-    // Step 4: invalidate the affected entries, even if the call failed.
-    mutation_->commit(late);
-    for (const Change& change : changes) {
-      if (aliased) writes_.invalidate_aliases(ctx_, change.target->path);
-      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.target->path);
-    }
-
-    // Step 5: store the new contents and delete the other entries.
     std::vector<NewValue> values;
     if constexpr (std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>) {
       // Aliased files are never cached. After an unknown outcome, the file's content is uncertain. After the mount's
       // root has moved, its cache keys are wrong.
-      if (!aliased && !late && !whole_backend_) values = values_to_store(changes, results);
+      if (!aliased && !late && !whole_backend_) values = collect_values(changes, results, began_ns);
     }
+
+    // Step 3: invalidate the affected entries, even if the call failed.
+    for (const Change& change : changes) {
+      if (aliased) discover_real_location(change.target->path);
+      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.target->path);
+    }
+    const bool succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); });
+    mutation_->commit({.succeeded = succeeded, .may_land_late = late});
+
+    // Step 4: store the new contents and delete the other entries.
     if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
       for (auto& one : results) {
         if (one.has_value()) one = std::unexpected(published.error());
@@ -124,57 +109,60 @@ class WritePath::Write {
     return run(std::span(&change, 1), call_backend);
   }
 
+  template <typename Call>
+  auto run(const MountPath& source, const MountPath& target, const Call& call_backend) {
+    const std::array<Change, 2> changes = {Change{&source}, Change{&target}};
+    return run(std::span<const Change>(changes), call_backend);
+  }
+
  private:
-  void lock(MutationPlan plan) {
-    mutation_.emplace(writes_.recorder_, writes_.writer_, std::move(plan));
-    locked_ = mutation_->lock(writes_.gate_, ctx_.deadline, writes_.lock_timeout_ms_);
+  Result<void> lock(MutationPlan plan, Deadline deadline) {
+    mutation_.emplace(writes_.domain_.gate(), writes_.domain_.writer(), std::move(plan));
+    return mutation_->lock(deadline);
   }
 
-  // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once the
-  // directory is renamed or removed (root_moved()), the keys no longer identify the affected entries.
-  void lock_whole_backend() {
-    whole_backend_ = true;
-    lock(writes_.plan_subtree(PathView()));
+  Result<void> begin(std::span<const Change> changes) {
+    const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
+    if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
+    // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
+    // the directory is renamed or removed, the keys no longer identify the affected entries.
+    whole_backend_ = writes_.mount_.root_moved();
+    if (whole_backend_) {
+      if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
+    }
+    const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
+    return mutation_->begin(has_content, deadline);
   }
 
-  void begin() {
-    if (!locked_) return;
-    mutation_->begin();
-    if (whole_backend_ || !writes_.mount_.root_moved()) return;
-    // The root moved while this call waited for its locks.
-    mutation_->abort();
-    lock_whole_backend();
-    if (locked_) mutation_->begin();
+  void discover_real_location(PathView path) {
+    const Path directory = writes_.real_directory(ctx_, path);
+    mutation_->discover(MountPath(writes_.mount_, directory).at.path);
   }
 
-  std::vector<NewValue> values_to_store(std::span<const Change> changes,
-                                        std::span<const Result<WriteResult>> results) const {
+  // Returns the values to store. Also notes the written versions, which OutsideChanges needs right after the commit.
+  std::vector<NewValue> collect_values(std::span<const Change> changes, std::span<const Result<WriteResult>> results,
+                                       int64_t began_ns) const {
+    BackendDomain& identity = *writes_.mount_.identity();
     std::vector<NewValue> values;
-    for (size_t i = 0; i < changes.size(); ++i) {
-      if (!changes[i].content || !results[i]) continue;
-      if (auto value = writes_.value_to_store(ctx_, changes[i], *results[i])) values.push_back(*std::move(value));
+    for (size_t i = 0; i < results.size(); ++i) {
+      if (!results[i]) continue;
+      identity.own_writes.add(identity.object_id(changes[i].target->at.path, ObjectKind::file),
+                              results[i]->meta.version);
+      if (!changes[i].content) continue;
+      if (std::optional<NewValue> value = writes_.value_to_store(ctx_, changes[i], *results[i])) {
+        value->began_ns = began_ns;
+        values.push_back(*std::move(value));
+      }
     }
     return values;
   }
 
   WritePath& writes_;
   const Context& ctx_;
-  std::optional<Mutation> mutation_;  // absent in a child of fork()
-  Result<void> locked_;
+  MutationPlan plan_;  // until begin()
+  std::optional<Mutation> mutation_;
   bool whole_backend_ = false;
 };
-
-WritePath::WritePath(MountState& mount, const KeySpace& keys, const EpochState& epochs, MutationGate& gate,
-                     MutationRecorder& recorder, CacheWriter& writer, ReadAhead* read_ahead, int64_t lock_timeout_ms)
-    : mount_(mount),
-      backend_(mount.backend()),
-      keys_(keys),
-      epochs_(epochs),
-      gate_(gate),
-      recorder_(recorder),
-      writer_(writer),
-      read_ahead_(read_ahead),
-      lock_timeout_ms_(lock_timeout_ms) {}
 
 // --- Operations on one path ---
 
@@ -228,7 +216,7 @@ FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView p
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   return Write(*this, ctx, plan_path(target)).run(target, [&] {
-    // A nested mount whose root is `path` must stop caching before the backend changes; see lock_whole_backend().
+    // A nested mount whose root is `path` must stop caching before the backend changes; see Write::begin().
     const NestedRoots::Marked moved_roots = mount_.identity()->nested.mark_moved(real_identity_path(ctx, path));
     FlaggedResult<void> result = backend_.remove(ctx, path);
     if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
@@ -250,13 +238,13 @@ Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
+  if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) return {};
   const MountPath target(mount_, path);
   MutationPlan plan = new_plan();
   plan.lock(target.at.path, PathLockKind::exact);
-  plan.may_create_ancestors(target.at.path);
-  Write write(*this, ctx, std::move(plan));
-  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, target, *locked);
-  return write.run(target, [&] { return backend_.ensure_parent_dirs(ctx, path, mode); });
+  plan.affect_ancestors(target.at.path);
+  return Write(*this, ctx, std::move(plan)).run(target, [&] { return backend_.ensure_parent_dirs(ctx, path, mode); });
 }
 
 // --- Operations on several paths ---
@@ -264,29 +252,20 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to) {
   const MountPath source(mount_, from);
   const MountPath target(mount_, to);
+  const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
-  plan.lock(source.at.path, PathLockKind::subtree);
-  plan.lock(target.at.path, PathLockKind::subtree);
-  Write write(*this, ctx, std::move(plan));
-  if (MutationPlan* locked = write.locked_plan()) {
-    // Subtree records stay for a long time, so they are avoided if the source is known to be a file.
-    const Result<FileInfo> info = backend_.stat(ctx, from);
-    for (const PathView side : {source.at.path, target.at.path}) {
-      if (info && info->kind == FileKind::file) {
-        locked->affect_path(side);
-      } else {
-        locked->affect_subtree(side);
-      }
-    }
+  for (const PathView side : {source.at.path, target.at.path}) {
+    plan.lock(side, PathLockKind::subtree);
+    plan.affect_subtree(side);  // even for a file, because another process may replace it with a directory
+    if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
   }
-  return write.run(target, [&] {
+  return Write(*this, ctx, std::move(plan)).run(source, target, [&] {
     // Nested mounts stop caching, as in remove(). A rename only replaces an empty directory, so no root is below `to`.
     NestedRoots& roots = mount_.identity()->nested;
     NestedRoots::Marked moved_roots = roots.mark_subtree_moved(real_identity_path(ctx, from));
     std::ranges::move(roots.mark_moved(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
     FlaggedResult<void> result = backend_.rename(ctx, from, to);
     if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
-    if (flags_of(result).aliased) invalidate_aliases(ctx, from);
     return result;
   });
 }
@@ -297,17 +276,9 @@ FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathVi
   MutationPlan plan = plan_path(source);
   plan.lock(target.at.path, PathLockKind::exact);
   plan.affect_path(target.at.path);
-  Write write(*this, ctx, std::move(plan));
-  if (MutationPlan* locked = write.locked_plan(); locked != nullptr && backend_.traits().symlinks) {
-    // If the source is a symlink to a directory, paths appear below the target.
-    const Result<FileInfo> info = backend_.stat(ctx, from);
-    if (!info || info->kind != FileKind::file) locked->affect_subtree(target.at.path);
-  }
-  return write.run(target, [&] {
-    FlaggedResult<void> result = backend_.replace(ctx, from, to);
-    if (flags_of(result).aliased) invalidate_aliases(ctx, from);
-    return result;
-  });
+  // If the source is a symlink to a directory, paths appear below the target.
+  if (backend_.traits().symlinks) plan.affect_subtree(target.at.path);
+  return Write(*this, ctx, std::move(plan)).run(source, target, [&] { return backend_.replace(ctx, from, to); });
 }
 
 Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
@@ -315,9 +286,7 @@ Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView 
   const MountPath target(mount_, to);
   MutationPlan plan = new_plan();
   plan_copy(source, target, plan);
-  Write write(*this, ctx, std::move(plan));
-  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, target, *locked);
-  return write.run(target, [&] { return backend_.copy(ctx, from, to); });
+  return Write(*this, ctx, std::move(plan)).run(target, [&] { return backend_.copy(ctx, from, to); });
 }
 
 std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -343,9 +312,7 @@ std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::s
     changes.push_back({&target});
     plan_copy(sources.emplace_back(mount_, item.from), target, plan);
   }
-  Write write(*this, ctx, std::move(plan));
-  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, targets, *locked);
-  return write.run(changes, [&] { return backend_.copy_many(ctx, items); });
+  return Write(*this, ctx, std::move(plan)).run(changes, [&] { return backend_.copy_many(ctx, items); });
 }
 
 // --- Plans ---
@@ -368,45 +335,15 @@ MutationPlan WritePath::plan_subtree(PathView identity_path) const {
   MutationPlan plan = new_plan();
   plan.lock(identity_path, PathLockKind::subtree);
   plan.affect_subtree(identity_path);
+  plan.expect_entries_below(identity_path);
   return plan;
 }
 
 void WritePath::plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan) {
   plan.lock(source.at.path, PathLockKind::shared);
   plan.lock(target.at.path, PathLockKind::exact);
-  plan.may_create_ancestors(target.at.path);
   plan.affect_file(target.at.path);
-}
-
-// Our lock keeps other mutations away from the directory, but a removal that timed out may still land.
-bool WritePath::may_vanish(PathView directory) const {
-  return recorder_.is_running(MountPath(mount_, directory).at.trail(), ObjectKind::listing);
-}
-
-void WritePath::plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const {
-  if (target.path.is_root()) return;
-  // Check before the stat. Otherwise a removal could land and lose its running mark between the two calls.
-  const bool unstable = may_vanish(target.path.parent());
-  const Result<FileInfo> parent = backend_.stat(ctx, target.path.parent());
-  if (unstable || !parent || !parent->is_dir()) plan.affect_ancestors(target.at.path);
-}
-
-void WritePath::plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets,
-                                       MutationPlan& plan) const {
-  std::map<PathView, const MountPath*> by_parent;
-  for (const MountPath& target : targets) {
-    if (!target.path.is_root()) by_parent.try_emplace(target.path.parent(), &target);
-  }
-  std::vector<PathView> parents;
-  std::vector<bool> unstable;
-  for (const auto& [parent, target] : by_parent) {
-    parents.push_back(parent);
-    unstable.push_back(may_vanish(parent));
-  }
-  const std::vector<Result<FileInfo>> infos = backend_.stat_many(ctx, parents);
-  for (size_t i = 0; i < parents.size(); ++i) {
-    if (unstable[i] || !infos[i] || !infos[i]->is_dir()) plan.affect_ancestors(by_parent.at(parents[i])->at.path);
-  }
+  plan.affect_ancestors(target.at.path);  // a copy creates the missing ones
 }
 
 std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Change& change,
@@ -416,9 +353,8 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
   // With `write_admission: read_before`, `filled` approximates the set of keys that this process has read.
   const FilledKeys* const filled = mount_.filled_keys();
-  const bool worth_storing =
-      filled == nullptr || policy.preferred ||
-      filled->may_contain(keys_.key_hash(ObjectKind::file, target.at.backend->identity_hash, target.at.path));
+  const bool worth_storing = filled == nullptr || policy.preferred ||
+                             filled->may_contain(domain_.tiers().key_hash(target.at, ObjectKind::file));
   const bool allowed =
       mount_.serves(target.path) && policy.may_fill && worth_storing && data.size() <= policy.max_bytes;
   // The backend must confirm that the file consists of exactly these bytes.
@@ -429,16 +365,14 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
 
 // --- Symlinks ---
 
-// Invalidates the directory that a mutation reached through a symlink. That directory was not marked as running, so
-// concurrent reads may see the old or the new state; reads that start after the mutation see the new one. If the
-// directory cannot be determined, the whole mount is invalidated.
-void WritePath::invalidate_aliases(const Context& ctx, PathView path) {
-  if (epochs_.in_child()) return;
+// The intent did not name that directory, so concurrent reads may see the old or the new state. Reads that start after
+// the mutation see the new one. If the directory cannot be determined, the result is the root of the mount.
+Path WritePath::real_directory(const Context& ctx, PathView path) const {
   const Result<Path> parent = backend_.resolve(ctx, path.parent());
   // For /link/file, the change is in the directory that /link points to. If the last component is a symlink, or the
   // parent contains none (a hard link), the change may be anywhere.
   const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
-  recorder_.record_subtree(MountPath(mount_, known ? parent->view() : PathView()).at);
+  return known ? *parent : Path();
 }
 
 bool WritePath::ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const {

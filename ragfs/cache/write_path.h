@@ -1,17 +1,17 @@
 // WritePath: the mutations of one cached mount.
 //
 // Each method plans the locks and invalidations of its operation. Write::run() in write_path.cc then performs the steps
-// that all of them share. Mutations are recorded even if the mount's cache is off, because another mount of the same
-// backend may have it on.
+// that all of them share. Mutations are logged even if the mount's cache is off, because another mount or process may
+// cache the same backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <deque>
 #include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
+#include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/coherence/mutation.h"
 #include "ragfs/cache/mount_state.h"
 
@@ -21,9 +21,9 @@ class ReadAhead;
 
 class WritePath {
  public:
-  // `read_ahead` may be nullptr. `lock_timeout_ms` applies to calls without a deadline.
-  WritePath(MountState& mount, const KeySpace& keys, const EpochState& epochs, MutationGate& gate,
-            MutationRecorder& recorder, CacheWriter& writer, ReadAhead* read_ahead, int64_t lock_timeout_ms);
+  // `read_ahead` may be nullptr.
+  WritePath(MountState& mount, CoherenceDomain& domain, ReadAhead* read_ahead)
+      : mount_(mount), backend_(mount.backend()), domain_(domain), read_ahead_(read_ahead) {}
 
   // As in FileSystem, with the additional errors of Mutation.
   FlaggedResult<void> create(const Context& ctx, PathView path);
@@ -42,9 +42,9 @@ class WritePath {
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
 
-  // False if the items of a batch should be written one by one. That includes the cases that use no per-path plan: a
-  // child of fork() takes no locks, and a mount whose root has moved (MountState::root_moved()) locks the whole tree.
-  bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved() && !epochs_.in_child(); }
+  // False if the items of a batch should be written one by one. That includes a mount whose root has moved
+  // (MountState::root_moved()), which locks the whole tree instead of using a plan.
+  bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved(); }
   // Each runs as one mutation. The paths must be distinct. The copies must be able to run in any order; see
   // are_independent() in file_system.h.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
@@ -62,7 +62,7 @@ class WritePath {
   };
   class Write;
 
-  MutationPlan new_plan() const { return MutationPlan(keys_, *mount_.identity(), backend_.traits()); }
+  MutationPlan new_plan() const { return MutationPlan(*mount_.identity(), backend_.traits()); }
   // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates. Its paths are
   // relative to the identity's root, like `identity_path`. Other PathView arguments are relative to the mount.
   MutationPlan plan_file(const MountPath& target) const;    // for an operation that applies only to files
@@ -70,20 +70,12 @@ class WritePath {
   MutationPlan plan_subtree(PathView identity_path) const;  // locks and affects everything at and below the path
   // Adds one copy to `plan`. The source gets a shared lock and is not affected.
   static void plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan);
-  // For operations that create missing parent directories, which changes the listings above them. Calls stat() on each
-  // target's parent, and affects all ancestors unless that parent exists and cannot disappear. The caller must hold the
-  // plan's locks, so that no other mutation removes the parent after the stat().
-  void plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const;
-  void plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets, MutationPlan& plan) const;
-  // True if a mutation of the directory's listing is marked as running. It may be a removal that timed out: such a call
-  // has released its locks, but the backend may still apply it.
-  bool may_vanish(PathView directory) const;
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
-  // Called after the backend reported `path` as aliased. Invalidates the real location of the change, which the plan
-  // did not cover.
-  void invalidate_aliases(const Context& ctx, PathView path);
+  // For a `path` that the backend reported as aliased: the directory of this mount that contains the real location of
+  // the change, which the plan did not cover.
+  Path real_directory(const Context& ctx, PathView path) const;
   // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;
   // `path` within the identity, with the symlinks in its parent resolved.
@@ -91,13 +83,8 @@ class WritePath {
 
   MountState& mount_;
   FileSystem& backend_;
-  const KeySpace& keys_;
-  const EpochState& epochs_;
-  MutationGate& gate_;
-  MutationRecorder& recorder_;
-  CacheWriter& writer_;
+  CoherenceDomain& domain_;
   ReadAhead* const read_ahead_;
-  const int64_t lock_timeout_ms_;
 };
 
 }  // namespace ragfs

@@ -17,7 +17,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
-#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/coordination/rules.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {
@@ -53,9 +53,7 @@ class CacheFixture : public ::testing::Test {
     ASSERT_TRUE(config.validate());
     ASSERT_TRUE(mount.validate());
     cached.reset();
-    DomainStart start;
-    start.near = near;
-    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, start);
+    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, near);
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
 

@@ -36,9 +36,7 @@ class WatchedFixture : public CacheFixture {
     faults.read_error = 1'000'000;
     watched = std::make_shared<stress::WatchedFileSystem>(backend, oracle, faults, 1);
     watched->set_faults_enabled(false);
-    DomainStart start;
-    start.near = near;
-    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, start);
+    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, near);
     cached = std::make_shared<CachedFileSystem>(watched, domain, mount);
   }
   void close_watched() {
@@ -60,8 +58,7 @@ class WatchedFixture : public CacheFixture {
   bool append(std::string_view path, std::string_view data) { return write(path, data, WriteFlag::append); }
   CacheKey key_of(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
-    const std::shared_ptr<BackendDomain> identity = domain->backends().get(backend->traits().identity);
-    return domain->tiers().key(CachePath(*identity, at), kind);
+    return domain->tiers().key(CachePath(cached->identity(), at), kind);
   }
   // Makes the next delete of this file's entry fail, and blocks the retries until the result is destroyed.
   std::unique_ptr<PausePoints::Armed> fail_next_erase(std::string_view path) {

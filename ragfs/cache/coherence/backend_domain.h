@@ -1,93 +1,106 @@
 // BackendDomain: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
 //
 // The directory of one mount can contain that of another. If both mounts are in one configuration, they share the outer
-// identity, and the inner mount is "nested" (nested_roots.h). If they belong to independent clients of this process,
-// each has its own identity, and the two identities "overlap" (overlapping_roots.h).
+// identity, and the inner mount is "nested" (nested_roots.h). Otherwise they have separate logs, and presence locks
+// make them revalidate their hits (ragfs/coordination).
 //
 // Thread-safety: a BackendDomain may be used from any thread. A CachePath belongs to one call.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
-#include <map>
+#include <functional>
+#include <memory>
 #include <optional>
-#include <string>
-#include <utility>
-#include <vector>
 
+#include "ragfs/base/random.h"
 #include "ragfs/cache/coherence/nested_roots.h"
-#include "ragfs/cache/coherence/path_trail.h"
+#include "ragfs/cache/coherence/own_writes.h"
+#include "ragfs/cache/format/key_space.h"
 #include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/coordination/coordinator.h"
+#include "ragfs/coordination/rules.h"
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs {
 
-// How a backend identity is used. Its first mount decides.
+// How a mount uses its backend identity.
 struct IdentityUse {
-  bool verify_earlier_runs = false;  // `warm: verify`: revalidate entries of earlier runs, even after a warm start
-  bool shared = false;               // other processes write it too, so every hit is revalidated
-  bool process_local = false;        // unreachable for other processes: no writer lock, no last-writer record
-  // Identity hashes of the parent directories or shorter S3 prefixes, whether or not they are mounted. They are used to
-  // detect overlaps, and to make the writer lock conflict with the locks on those trees.
-  std::vector<uint64_t> enclosing;
-  // The local directories on which the writer lock is taken (recovery/identity_lock.h), by identity hash.
-  std::map<uint64_t, std::string> directories;
-  // Set if other identities can show the same stored objects under other paths, as S3 mounts with different key
-  // encodings do. It is equal for all of them, and replaces the identity hash in writer locks and overlap checks.
-  std::optional<uint64_t> storage_hash;
+  bool shared = false;         // other programs write it too, so every hit is revalidated
+  bool process_local = false;  // its data ends with its last mount, as that of memfs does
+  // Called with `root` set, if the identity has no other mount. Empty = a Coordinator with a private ring.
+  std::function<std::shared_ptr<Coordinator>(CoordinatorOptions)> make_coordinator = {};
 };
+
+// The name of an object in the invalidation log, given its KeySpace::key_hash().
+constexpr ObjectId object_id_of(uint64_t key_hash, ObjectKind kind) {
+  return kind == ObjectKind::subtree ? key_hash | 1 : key_hash & ~uint64_t{1};
+}
 
 struct BackendDomain {
-  BackendDomain(uint64_t identity_hash_in, PathSeeds seeds_in, uint64_t salt_in, uint64_t write_salt_in,
-                IdentityUse use_in)
-      : identity_hash(identity_hash_in),
-        seeds(seeds_in),
-        salt(salt_in),
-        write_salt(write_salt_in),
-        use(std::move(use_in)) {}
+  BackendDomain(uint64_t identity_hash_in, bool process_local_in)
+      : identity_hash(identity_hash_in), process_local(process_local_in) {}
 
-  uint64_t storage_hash() const { return use.storage_hash.value_or(identity_hash); }
+  ObjectId object_id(PathView path, ObjectKind kind) const {
+    return object_id_of(KeySpace::key_hash(kind, identity_hash, path), kind);
+  }
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
-  const PathSeeds seeds;         // for hashing paths to the IDs under which their records are stored
-  // A salt changes the effective epoch of this identity alone. Entries are valid if they carry the epoch XOR `salt`,
-  // and are written with the epoch XOR `write_salt`. The two differ if `use.shared` is set. Every entry then appears to
-  // be of another epoch, so it is revalidated before each use.
-  const uint64_t salt;
-  const uint64_t write_salt;
-  // The number of mounted identities that overlap this one. Reads bypass the cache while it is above 0.
-  std::atomic<uint32_t> overlaps{0};
-  const IdentityUse use;
-  // The MutationGate generation in which EpochSource::admit() last succeeded for this identity. Mutations skip admit()
-  // while that generation is current. MutationGate::close() starts a new one.
-  std::atomic<uint64_t> admitted{0};
-  // A clean shutdown saves `salt` only if both flags are true and `use.shared` is not set (BackendRegistry::save()).
-  // The next run needs that salt to accept this run's entries as valid.
-  std::atomic<bool> cached{false};            // some mount of this identity started with the cache enabled
-  std::atomic<bool> saw_all_mutations{true};  // false once files may have changed through an overlapping identity
-  // Serializes conflicting mutations, so that their puts reach the provider in the order of their backend writes
-  // (mutation.h). These locks are internal to the cache and independent of the users' path locks.
+  // Negative entries do not store their path. A secret seed keeps users from constructing paths with equal hashes.
+  const uint64_t absence_seed = random_u64();
+  const bool process_local;
+  // Set, and constant, while the identity is attached (BackendRegistry::attach()).
+  std::shared_ptr<Coordinator> coordinator;
+  std::atomic<bool> shared{false};  // some mount has IdentityUse::shared
+  std::atomic<bool> cached{false};  // some mount has started with the cache enabled
+  // Serializes this process's conflicting mutations, so that each can store its value (mutation.h). These locks are
+  // internal to the cache and independent of the users' path locks.
   PathLockTable mutation_locks;
-  NestedRoots nested;  // mounts whose root is a subdirectory of this identity
-  HotKeys hot;         // the most frequently read entries, for warming the cache
+  NestedRoots nested;    // mounts whose root is a subdirectory of this identity
+  OwnWrites own_writes;  // distinguishes this process's writes from outside changes
+  HotKeys hot;           // the most frequently read entries, for warming the cache
 };
 
-// The text of the path must outlive this object.
+// A path of one call. Its text must outlive this object. All methods need the identity to be attached.
 class CachePath {
  public:
   CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
 
-  // The hashed IDs of the path and its ancestors. Computed on first use, because most hits do not need them.
-  const PathTrail& trail() const {
-    if (!trail_) trail_.emplace(backend->seeds, path);
-    return *trail_;
+  // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
+  // Otherwise only the backend can. is_current() never blocks. make_current() may renew leases and poll the log. It
+  // does so at most once per CachePath, because a lease also covers all earlier moments.
+  bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
+  bool make_current(Deadline deadline) const {
+    if (!made_current_) made_current_ = !is_shared() && backend->coordinator->make_current(deadline);
+    return *made_current_;
   }
+  // Takes the result of make_current() from another path of the same call and identity.
+  void make_current_like(const CachePath& other) const { made_current_ = other.made_current_; }
+  const LogView& view() const { return backend->coordinator->view(); }
+
+  // What the view knows about content with this stamp, according to different records:
+  // - that of the path's file entry or listing;
+  Freshness check_own(ObjectKind kind, Stamp stamp) const {
+    return view().check(backend->object_id(path, kind), stamp);
+  }
+  // - those of the subtrees at and above the path;
+  Freshness check_subtrees(Stamp stamp) const;
+  // - all that cover one entry;
+  Freshness check_entry(ObjectKind kind, Stamp stamp) const;
+  // - all that cover the path, for results such as not_found, which change when it becomes a file or a directory.
+  Freshness check_path(Stamp stamp) const;
+
+  uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
   const BackendDomain* backend;
   PathView path;  // relative to the identity's root
 
  private:
-  mutable std::optional<PathTrail> trail_;
+  bool is_shared() const {
+    return backend->shared.load(std::memory_order_relaxed) && rule_enabled(Rule::kSharedVerifies);
+  }
+
+  mutable std::optional<bool> made_current_;
 };
 
 }  // namespace ragfs

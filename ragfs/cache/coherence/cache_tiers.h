@@ -41,21 +41,12 @@ class CacheTiers {
     return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
   }
 
-  // Stores an entry in the near cache, if there is one. Does nothing if other processes write the backend: such entries
-  // are revalidated on every read, and CacheReader does not look for them in the near cache.
-  // The caller must be registered in FillRegistry or hold the mutation lock of the path. Otherwise the record that
-  // invalidates this entry could be dropped before the entry is stored (ARCHITECTURE.md, invariant 5).
-  void put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value, const PutOptions& options);
+  // Stores an entry in the near cache, if there is one. Does nothing if the stamp is empty: such an entry is
+  // revalidated on every read, and CacheReader does not look for it in the near cache.
+  void put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
-
-  // Both tiers reject all calls from detach() until attach(). EpochState detaches them while the cache is bypassed, and
-  // attaches them when an epoch begins. detach() takes no lock, so a forked child may call it.
-  void detach() noexcept;
-  // `incarnation`: the provider's ID for the new epoch. If a response comes from any other incarnation,
-  // GuardedProvider notifies CoherenceDomain (see watch_incarnation()).
-  void attach(const std::string& incarnation);
 
  private:
   const KeySpace keys_;

@@ -1,7 +1,7 @@
-// CacheWriter: updates the provider and the near cache after a mutation has committed (docs/design.md 3.2 and 3.5).
+// CacheWriter: updates the provider and the near cache after a mutation has committed.
 //
-// It stores the new values (write-through) and deletes the other affected entries. It then drops the records that are
-// no longer needed and hands the others to the InvalidationWorker.
+// It stores the new values (write-through) and deletes the other affected entries. The commit has already invalidated
+// those, so a delete only frees space and removes deleted data. The InvalidationWorker retries failed deletes.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -11,7 +11,8 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/coherence_config.h"
-#include "ragfs/cache/coherence/mutation_recorder.h"
+#include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/cache/coherence/mutation_plan.h"
 
 namespace ragfs {
 
@@ -21,57 +22,42 @@ struct NewValue {
   std::string_view data;
   FileMeta meta;
   PutOptions options;
+  int64_t began_ns = 0;  // DomainClock::now_ns() before the backend call; the entry's age counts from there
 };
 
 class CacheWriter {
  public:
-  CacheWriter(FailureMode failure_mode, const DomainClock& clock, const EpochState& epochs, const MutationTable& table,
-              CacheTiers& tiers, FillCoordinator& fills, InvalidationWorker& worker, CacheCounters& counters);
+  CacheWriter(FailureMode failure_mode, const DomainClock& clock, CacheTiers& tiers, InvalidationWorker& worker,
+              CacheCounters& counters)
+      : failure_mode_(failure_mode), clock_(clock), tiers_(tiers), worker_(worker), counters_(counters) {}
 
   // Called before the backend is changed, so that strict mode rejects a mutation that could not be published.
   // Errors: unavailable, in strict mode while the circuit breaker is open.
   Result<void> check_available();
-  // The caller holds the mutation lock. Several `values` are stored atomically if the provider supports that.
-  // Errors: cache_not_updated, in strict mode.
-  Result<void> publish(const MutationPlan& plan, const MutationStart& start, const MutationCommit& commit,
-                       std::span<const NewValue> values, Deadline deadline);
-  // For a Mutation that is destroyed after its commit without publish(). Leaves all deletes to the InvalidationWorker.
-  void publish_later(const MutationPlan& plan, const MutationCommit& commit);
+  // `commit` is the stamp of the mutation's commit. Several `values` are stored atomically if the provider supports
+  // that. Errors: cache_not_updated, in strict mode.
+  Result<void> publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values, Deadline deadline);
 
  private:
   // The state of one publish() call.
   struct Update {
     const MutationPlan& plan;
-    const MutationStart& start;
-    const MutationCommit& commit;
+    Stamp commit;
     Deadline deadline;
-    // Whether the fills and near copies up to the watermark had ended before the first put or delete.
-    bool fills_ended = false;
-    bool near_copies_ended = false;
-    std::vector<CacheKey> stored;  // keys whose put was confirmed; they need no delete
-    bool failed = false;           // a put or delete was not confirmed
+    std::vector<CacheKey> outdated;  // the affected entries that no put has replaced
+    bool failed = false;             // a put or delete was not confirmed
   };
 
-  void erase_near(const MutationPlan& plan);
-  void write_through(Update& update, std::span<const NewValue> values);
-  // True if a concurrent write through a symlink may have changed one of the files, so that our value may be stale.
-  bool was_written_through_alias(const Update& update) const;
-  void put(Update& update, std::span<const NewValue> values, uint64_t epoch);
   // The result points into `header`, which receives the envelope's bytes before the payload.
-  PutItem encode(const Update& update, const NewValue& value, uint64_t epoch, std::string& header) const;
-  // Deletes the affected entries that put() did not replace, and calls retire() for every affected entry.
-  void erase_others(Update& update);
-  // Drops the object's record if that is already safe. `erased`: the old entry's delete or overwrite was confirmed.
-  void retire(const Update& update, const AffectedObject& object, bool erased);
-  // Stores the commit's sequence number under a key for each changed subtree. Only external tools read these keys.
-  void put_subtree_generations(const Update& update);
+  PutItem encode(const Update& update, const NewValue& value, std::string& header) const;
+  void put(Update& update, std::span<const NewValue> values);
+  void erase_outdated(Update& update);
+  // Stores the commit's position under the cache RFC's `subtree:` key. Only external tools read these keys.
+  void put_subtree_generation(const Update& update, const CachePath& directory);
 
   const FailureMode failure_mode_;
   const DomainClock& clock_;
-  const EpochState& epochs_;
-  const MutationTable& table_;
   CacheTiers& tiers_;
-  FillCoordinator& fills_;
   InvalidationWorker& worker_;
   CacheCounters& counters_;
 };

@@ -5,8 +5,8 @@
 
 #include <cstdint>
 
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/clock.h"
+#include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 
@@ -16,12 +16,14 @@ class DomainClock {
 
   // `clock` must outlive this object. `ttl_ms`: the lifetime of entries; 0 = unlimited.
   DomainClock(const Clock& clock, int64_t ttl_ms)
-      : clock_(clock), wall_offset_ns_(clock.wall_ns() - clock.monotonic_ns()), ttl_ms_(ttl_ms) {}
+      : clock_(clock),
+        coarse_(&clock == &Clock::system() ? Clock::system_coarse() : clock),
+        wall_offset_ns_(clock.wall_ns() - clock.monotonic_ns()),
+        ttl_ms_(ttl_ms) {}
 
   // Nanoseconds since 1970 that never decrease: the wall clock at construction plus monotonic time.
   int64_t now_ns() const { return wall_offset_ns_ + clock_.monotonic_ns(); }
   int64_t monotonic_ns() const { return clock_.monotonic_ns(); }
-  int64_t wall_offset_ns() const { return wall_offset_ns_; }
   int64_t ttl_ms() const { return ttl_ms_; }
 
   // Returns kUnknownAge for a time in the future: the wall clock has stepped back since an earlier run stored the
@@ -31,14 +33,22 @@ class DomainClock {
     const bool in_future = filled_at_ns > now + kClockStepSlackNs && rule_enabled(Rule::kFutureExpired);
     return in_future ? kUnknownAge : now - filled_at_ns;
   }
+  // Equals `age_ns(filled_at_ns) >= limit_ns`. Every hit calls it, so it tries the cheaper coarse clock first.
+  bool has_age(int64_t filled_at_ns, int64_t limit_ns) const {
+    const int64_t rough_age_ns = wall_offset_ns_ + coarse_.monotonic_ns() - filled_at_ns;
+    if (rough_age_ns >= -kCoarseLagNs && rough_age_ns < limit_ns - kCoarseLagNs) return false;
+    return age_ns(filled_at_ns) >= limit_ns;
+  }
   // Returns the time at which the entry expires, on the scale of now_ns(); 0 = never.
   int64_t expiry_ns(int64_t filled_at_ns) const { return ttl_ms_ == 0 ? 0 : filled_at_ns + ttl_ms_ * kNsPerMs; }
 
  private:
   // A fill time up to this far in the future is accepted, and gives a negative age.
   static constexpr int64_t kClockStepSlackNs = 1'000'000'000;
+  static constexpr int64_t kCoarseLagNs = 100'000'000;  // generous: the coarse clock lags by a kernel tick
 
   const Clock& clock_;
+  const Clock& coarse_;
   const int64_t wall_offset_ns_;
   const int64_t ttl_ms_;
 };

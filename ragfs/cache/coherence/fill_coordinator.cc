@@ -3,13 +3,12 @@
 #include <algorithm>
 #include <string>
 
-#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 namespace {
@@ -36,10 +35,15 @@ void normalize_listing(std::vector<FileInfo>& entries) {
   sort_entries(entries);
 }
 
-EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta) {
+EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
+                            const DomainClock& clock) {
   EnvelopeInfo info;
   info.kind = kind;
   info.identity_hash = at.backend->identity_hash;
+  info.epoch = start.stamp.epoch;
+  info.stamp = start.stamp.position;
+  info.filled_at_ns = start.time_ns;
+  info.expires_at_ns = clock.expiry_ns(start.time_ns);
   info.size = meta.size;
   info.mtime_ns = meta.mtime_ns;
   info.mode = meta.mode;
@@ -51,87 +55,58 @@ EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta
 // Outcome of single-flight admission: another caller's result, or permission to read the backend.
 template <typename T>
 struct FillCoordinator::FlightTicket {
-  std::optional<Fill> fill;  // absent: the result is not stored. Declared first, so that it outlives the flight.
+  std::optional<ReadStart> fill;  // absent: the result is not stored
   std::optional<typename InflightTable<T>::Lead> lead;
   DirectRead direct_read;
   std::optional<Result<T>> result;  // present: do not read the backend
   int64_t began_ns = 0;
 };
 
-FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, EpochState& epochs,
-                                 MutationTable& table, CacheTiers& tiers, NegativeCache& negatives,
-                                 RunningFills& running, InvalidationWorker& worker, CacheCounters& counters)
+FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
+                                 NegativeCache& negatives, CacheCounters& counters)
     : config_(config),
       clock_(clock),
-      epochs_(epochs),
-      table_(table),
       tiers_(tiers),
       negatives_(negatives),
-      running_(running),
-      worker_(worker),
       counters_(counters),
       file_flights_(config.inflight),
       listing_flights_(config.inflight) {}
 
-// --- Registration and admission ---
+// --- Admission ---
 
-std::optional<FillRegistration> FillCoordinator::register_in(FillRegistry& registry) {
-  const std::optional<FillRegistry::Fill> fill = registry.begin();
-  if (!fill) return std::nullopt;
-  return FillRegistration(registry, worker_, *fill);
-}
-
-std::optional<FillCoordinator::Fill> FillCoordinator::begin_fill() {
-  if (epochs_.in_child()) return std::nullopt;
-  // Read the epoch before the sequence number. Otherwise a mutation and a new epoch, which drops the mutation's record,
-  // could come in between, and this fill would combine the new epoch with a sequence number older than that record.
-  const int64_t began_ns = clock_.now_ns();
-  const uint64_t epoch = epochs_.current();
-  std::optional<FillRegistration> registration = register_in(running_.fills);
-  if (!registration) return std::nullopt;
-  return Fill{*std::move(registration), epoch, began_ns};
-}
-
-Observation FillCoordinator::observe_since(const CachePath& at, ObjectKind kind, uint64_t sequence) const {
-  const uint64_t clock = table_.clock();
-  if (table_.empty()) return Observation::no_records(clock);  // avoids trail(), which hashes every ancestor
-  const Observation records = table_.observe(at.trail(), kind);
-  return records.exact || !records.changed_since(sequence) ? records : table_.observe_exactly(at.trail(), kind);
+ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) const {
+  const Stamp stamp = at.make_current(deadline) ? at.view().now() : Stamp();
+  return {stamp, clock_.now_ns()};
 }
 
 template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
                                                         const MountPath& target, ObjectKind kind,
                                                         InflightTable<T>& flights) {
-  // Read the records first: we may join only a flight that began after every mutation that they show.
-  // A flight also shares errors, so the file record and the listing record both count. For example, an implicitly
-  // created directory gets only a listing record, yet changes a file read from not_found to is_a_directory.
-  Observation records = observe_since(target.at, ObjectKind::file, 0);
-  const Observation as_listing = observe_since(target.at, ObjectKind::listing, 0);
-  records.own.include(as_listing.own);
-  records.above.include(as_listing.above);
-  FlightTicket<T> ticket{.fill = begin_fill()};
-  std::optional<Fill>& fill = ticket.fill;
-  if (mount.root_moved()) fill.reset();  // the mount's root was renamed or removed, so its keys are wrong
-  // If other processes write the backend (is_shared), a flight may be older than one of their mutations.
-  const bool may_join = fill && !ctx.bypass_cache && !mount.is_shared() &&
-                        !(records.running() && rule_enabled(Rule::kNoJoinWhileRunning));
-  if (may_join) {
-    const uint64_t sequence = fill->sequence();
+  const ReadStart start = begin_fill(target.at, ctx.deadline);
+  FlightTicket<T> ticket{.fill = start};
+  if (mount.root_moved()) ticket.fill.reset();  // the mount's root was renamed or removed, so its keys are wrong
+  // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
+  // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
+  const auto is_valid = [&](Stamp stamp) {
+    if (start.stamp.epoch == 0) return !rule_enabled(Rule::kNoJoinWithoutLog);
+    return target.at.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
+  };
+  if (ticket.fill && !ctx.bypass_cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target.at, kind), target.at.backend->identity_hash, target.at.path.text()};
-    auto entry = flights.enter(key, records.newest(), sequence, fill->epoch, fill->began_ns, mount.max_age_ns());
+    auto entry = flights.enter(key, start.stamp, start.time_ns, mount.max_flight_age_ns(target.path), is_valid);
     if (entry.role == InflightTable<T>::Role::leader) {
       ticket.lead.emplace(*std::move(entry.lead));
-      ticket.began_ns = fill->began_ns;
+      ticket.began_ns = start.time_ns;
       RAGFS_PAUSE_POINT("flight.leads");
       return ticket;
     }
     if (entry.role == InflightTable<T>::Role::follower) {
-      fill.reset();  // a follower stores nothing, so records need not wait for it
+      ticket.fill.reset();  // a follower stores nothing
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
-      // therefore usable only if no mutation of any path has committed between the leader's start and ours.
-      const bool may_be_older = entry.flight->aliased() && entry.flight->start() < sequence;
+      // therefore usable only if nothing was appended to the log between the leader's start and ours.
+      const bool may_be_older = entry.flight->aliased() && entry.flight->stamp().position < start.stamp.position;
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
@@ -168,13 +143,6 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
   --coordinator->direct_reads_;
   coordinator->direct_read_ended_.notify_one();
 }
-
-void FillCoordinator::close_flight(const CacheKey& key, ObjectKind kind) {
-  if (kind == ObjectKind::file) file_flights_.close(key.hash());
-  if (kind == ObjectKind::listing) listing_flights_.close(key.hash());
-}
-
-void FillCoordinator::abandon_in_child() noexcept { abandon(&direct_mutex_, &direct_read_ended_, &direct_reads_); }
 
 // --- Backend reads ---
 
@@ -218,9 +186,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (!content) {
     const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
-    if (absent && !mount.is_shared() && policy.negative_ttl_ms > 0) {
-      store_absence(target.at, *ticket.fill, policy.negative_ttl_ms);
-    }
+    if (absent && policy.negative_ttl_ms > 0) store_absence(target.at, *ticket.fill, policy.negative_ttl_ms);
   } else if (policy.may_fill && content->data.size() <= policy.max_bytes) {
     store(target.at, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
           {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
@@ -253,8 +219,8 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
 
 std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                                size_t max_requests) {
-  std::optional<Fill> fill = begin_fill();
-  if (!mount.serves(dir)) fill.reset();  // caching is off for this mount or path
+  std::optional<ReadStart> fill;
+  if (mount.serves(dir)) fill = begin_fill(MountPath(mount, dir).at, ctx.deadline);
   const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
   if (!direct_read) return {};
   RAGFS_PAUSE_POINT("walk.before_backend_list");
@@ -271,25 +237,25 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
   return *std::move(listings);
 }
 
-Result<Bytes> FillCoordinator::read_caching_absence(const MountState& mount, const MountPath& target, int64_t ttl_ms,
+Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const MountState& mount,
+                                                    const MountPath& target, int64_t ttl_ms,
                                                     const std::function<Result<Bytes>()>& read_backend) {
-  const std::optional<Fill> fill = begin_fill();
+  const ReadStart fill = begin_fill(target.at, ctx.deadline);
   Result<Bytes> result = read_backend();
   const bool absent = !result && result.error().code == ErrorCode::not_found;
-  if (fill && absent && !flags_of(result).aliased && !mount.root_moved()) store_absence(target.at, *fill, ttl_ms);
+  if (absent && !flags_of(result).aliased && !mount.root_moved()) store_absence(target.at, fill, ttl_ms);
   return result;
 }
 
-// Revalidation is a fill too: it registers before it reads the version.
+// Revalidation is a fill too: it takes its stamp before it reads the version.
 bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const MountPath& target, const CacheHit& entry,
-                                 const std::function<uint64_t()>& listed_version) {
+                                 const std::optional<ListedVersion>& listed) {
   const EnvelopeInfo& info = entry.envelope.info;
   if (info.kind != ObjectKind::file || info.version.empty()) return false;
-  const std::optional<Fill> fill = begin_fill();
+  const ReadStart fill = listed ? listed->start : begin_fill(target.at, ctx.deadline);
   if (mount.root_moved()) return false;
-  const uint64_t listed = listed_version();
-  bool same = listed == hash64(info.version);
-  if (!same && listed == 0) {
+  bool same = listed && listed->version_hash == hash64(info.version);
+  if (!listed) {
     const FlaggedResult<std::string> version = mount.backend().version(ctx, target.path);
     same = version && !flags_of(version).aliased && *version == info.version;
   }
@@ -300,11 +266,8 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
     return false;
   }
   counters_.add(CacheCounter::revalidated);
-  // Storing the entry again resets its age. That is useless for a shared backend, where every read revalidates. It is
-  // wrong if the mount revalidates entries by age and the version came from a cached listing. That listing may itself
-  // be almost due, so an external edit could stay hidden for twice the configured interval.
-  if (!fill || mount.is_shared() || (listed != 0 && mount.revalidates())) return true;
-  store(target.at, ObjectKind::file, *fill, entry.meta(), entry.envelope.payload,
+  if (fill.stamp.epoch == 0) return true;  // the next read would have to revalidate the new entry too
+  store(target.at, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
   return true;
 }
@@ -312,7 +275,7 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
 // --- Storing ---
 
 void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const MountPath& target,
-                                    const Fill& fill, const std::vector<FileInfo>& entries) {
+                                    const ReadStart& fill, const std::vector<FileInfo>& entries) {
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
@@ -320,65 +283,29 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
         {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
 }
 
-void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fill, const FileMeta& meta,
+void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
                             std::string_view payload, PutOptions options, Deadline deadline) {
-  if (!EpochState::is_active(fill.epoch)) return;
-  const Observation records = observe_since(at, kind, fill.sequence());
-  const bool outdated = records.changed_since(fill.sequence());
-  if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
+  if (fill.stamp.epoch == 0) {
+    if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
+  } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
+    return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
+  }
   RAGFS_PAUSE_POINT("fill.before_put");
-  EnvelopeInfo info = describe_entry(at, kind, meta);
-  // A salt gives one backend its own effective epoch. Entries are written with `write_salt` and validated with `salt`
-  // (backend_domain.h). The two are equal unless other processes write the backend. In that case the entry appears to
-  // be of another epoch, so every hit is revalidated.
-  info.epoch = fill.epoch ^ at.backend->write_salt;
-  info.stamp = fill.sequence();
-  info.filled_at_ns = fill.began_ns;
-  info.expires_at_ns = clock_.expiry_ns(info.filled_at_ns);
-  info.scope_generation = records.above.value;  // informational; validation does not read it
-  const std::string header = encode_envelope(info, payload);
+  const std::string header = encode_envelope(describe_entry(at, kind, meta, fill, clock_), payload);
   options.ttl_ms = clock_.ttl_ms();
-  // The check above counts as the entry's first validation (`validated_at` in cache_reader.h). Hits in memory skip the
-  // records until a later mutation may cover the entry. `outdated` is true here only if a test has disabled the check.
-  options.user_data = outdated ? 0 : records.clock;
   const CacheKey key = tiers_.key(at, kind);
-  tiers_.put_near(*at.backend, key, {header, payload}, options);
+  tiers_.put_near(fill.stamp, key, {header, payload}, options);
   // The put is optional. If the lookup has just timed out, the reader should not wait for a second timeout. The next
   // successful provider call, such as another lookup, clears this flag.
   if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
   const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
-  if (!stored && outcome_unknown(stored.error())) mark_unknown_put(at, kind, fill.epoch);
 }
 
-void FillCoordinator::store_absence(const CachePath& at, const Fill& fill, int64_t ttl_ms) {
-  const Observation as_file = observe_since(at, ObjectKind::file, fill.sequence());
-  const Observation as_listing = observe_since(at, ObjectKind::listing, fill.sequence());
-  if (as_file.changed_since(fill.sequence()) || as_listing.changed_since(fill.sequence())) return;
+void FillCoordinator::store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms) {
+  if (at.check_path(fill.stamp) != Freshness::valid) return;
   RAGFS_PAUSE_POINT("negative.before_insert");
-  negatives_.insert(at.trail().self(), {.start = fill.sequence(), .epoch = fill.epoch}, ttl_ms);
-}
-
-// The envelope is copied unchanged, so the copy expires with the provider's entry.
-void FillCoordinator::copy_to_near(const CachePath& at, const CacheHit& hit, bool prefetch) {
-  const EnvelopeInfo& info = hit.envelope.info;
-  PutOptions options;
-  options.prefetched = prefetch;
-  options.preferred = info.kind == ObjectKind::listing;
-  if (info.expires_at_ns != 0) options.ttl_ms = std::max<int64_t>((info.expires_at_ns - clock_.now_ns()) / kNsPerMs, 1);
-  tiers_.near()->put(tiers_.key(at, info.kind), {.header = {}, .payload = hit.object.view()}, options,
-                     NearCounter::copies);
-}
-
-void FillCoordinator::mark_unknown_put(const CachePath& at, ObjectKind kind, uint64_t epoch) {
-  counters_.add(CacheCounter::unknown_put);
-  if (!rule_enabled(Rule::kUnknownPutMarks)) return;
-  // After one TTL the entry has expired, whenever it arrives.
-  const int64_t ttl_ns = clock_.ttl_ms() * kNsPerMs;
-  const int64_t until_ns = ttl_ns > 0 ? clock_.monotonic_ns() + ttl_ns : INT64_MAX;
-  table_.mark(RecordPath(at.backend->seeds, at.path), kind, until_ns, epoch);
-  // The table is bounded. A new epoch invalidates all entries, including late ones, so it can drop the older marks.
-  if (table_.overflowed()) epochs_.renew();
+  negatives_.insert(at.absence_id(), fill.stamp, ttl_ms * kNsPerMs - clock_.age_ns(fill.time_ns));
 }
 
 }  // namespace ragfs

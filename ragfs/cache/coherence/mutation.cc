@@ -3,67 +3,57 @@
 #include <algorithm>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
 
 Mutation::~Mutation() {
-  if (state_ == State::running) commit(false);
-  if (state_ == State::committed) writer_.publish_later(plan_, commit_);
+  if (intent_) commit(Outcome());
 }
 
-Result<void> Mutation::lock(MutationGate& gate, Deadline deadline, int64_t default_timeout_ms) {
-  Result<MutationGate::Pass> pass = gate.enter(plan_.backend());
-  if (!pass) return std::unexpected(std::move(pass.error()));
+Result<void> Mutation::lock(Deadline deadline) {
   if (Result<void> available = writer_.check_available(); !available) return available;
-  const Deadline until = deadline.is_never() ? Deadline::in_ms(default_timeout_ms) : deadline;
-  Result<PathLockTable::Held> held = plan_.backend().mutation_locks.acquire(plan_.locks(), until);
+  Result<PathLockTable::Held> held = plan_.backend().mutation_locks.acquire(plan_.locks(), deadline);
   if (!held) return std::unexpected(std::move(held.error()));
-  pass_.emplace(*std::move(pass));
   lock_.emplace(*std::move(held));
   return {};
 }
 
-void Mutation::begin() {
-  // We hold the lock, so a file that is already marked as running belongs to an earlier call that timed out. That call
-  // may overwrite our data, and its record may be dropped before our put arrives. Nothing would then invalidate our
-  // value, so publish() must not store it. If `late_apply_bound_ms` is 0, no call takes effect after it has returned.
-  const auto is_running_file = [&](const AffectedObject& object) {
-    return object.kind == ObjectKind::file && recorder_.is_running(object.record.trail, object.kind);
-  };
-  overlaps_late_call_ =
-      plan_.traits().late_apply_bound_ms != 0 && std::ranges::any_of(plan_.objects(), is_running_file);
-  start_ = recorder_.begin(plan_.objects());
-  state_ = State::running;
+Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
+  Result<Coordinator::Intent> intent = plan_.backend().coordinator->begin(
+      plan_.log_objects(), stores_values ? plan_.covering_objects() : std::vector<ObjectId>(), deadline);
+  if (!intent) return std::unexpected(std::move(intent.error()));
+  intent_.emplace(*std::move(intent));
   RAGFS_PAUSE_POINT("mutation.marked");
+  return {};
 }
 
-void Mutation::commit(bool may_land_late) {
-  RAGFS_PAUSE_POINT("mutation.before_commit");
-  const int64_t bound_ms = plan_.traits().late_apply_bound_ms;
-  const bool stays_running = may_land_late && bound_ms > 0 && rule_enabled(Rule::kUnknownBackendKeepsRunning);
-  if (stays_running) {
-    // The call may take effect after we unlock, and recreate ancestors that were removed meanwhile. Mark them too.
-    const size_t marked = plan_.objects().size();
-    plan_.affect_creatable_ancestors();
-    recorder_.begin(plan_.objects().subspan(marked));
+void Mutation::discover(PathView directory) {
+  MutationPlan found(plan_.backend(), plan_.traits());
+  found.affect_subtree(directory);
+  found.affect_ancestors(directory);
+  for (const ObjectId id : found.log_objects()) {
+    if (std::ranges::find(discovered_, id) == discovered_.end()) discovered_.push_back(id);
   }
-  commit_ = recorder_.commit(plan_.objects(), stays_running ? bound_ms : 0);
-  state_ = State::committed;
+}
+
+void Mutation::commit(Outcome outcome) {
+  RAGFS_PAUSE_POINT("mutation.before_commit");
+  const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().late_apply_bound_ms : 0;
+  const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
+  committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);
+  intent_.reset();
   RAGFS_PAUSE_POINT("mutation.committed");
 }
 
 Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadline) {
   RAGFS_PAUSE_POINT("mutation.before_publish");
-  if (overlaps_late_call_ && rule_enabled(Rule::kNoPutDuringLateCall)) values = {};
-  Result<void> published = writer_.publish(plan_, start_, commit_, values, deadline);
-  state_ = State::done;
+  const Stamp stamp = committed_ ? committed_->stamp : Stamp();
+  // Without a log, every hit is revalidated, so storing a value that has been replaced does no harm.
+  const bool may_store = committed_ && (committed_->may_store || stamp.epoch == 0);
+  if (!may_store) values = {};
+  const Result<void> published = writer_.publish(plan_, stamp, values, deadline);
+  if (!committed_) return std::unexpected(committed_.error());
   return published;
-}
-
-void Mutation::abort() {
-  recorder_.abort(plan_.objects());
-  state_ = State::done;
 }
 
 }  // namespace ragfs

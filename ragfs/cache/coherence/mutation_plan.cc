@@ -1,21 +1,22 @@
 #include "ragfs/cache/coherence/mutation_plan.h"
 
 #include <algorithm>
+#include <optional>
 
-#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 
-MutationPlan::MutationPlan(const KeySpace& keys, BackendDomain& backend, const FileSystemTraits& traits)
-    : keys_(keys), backend_(backend), traits_(traits) {
+MutationPlan::MutationPlan(BackendDomain& backend, const FileSystemTraits& traits)
+    : backend_(backend), traits_(traits) {
   objects_.reserve(4);
 }
 
 void MutationPlan::add(PathView path, ObjectKind kind) {
-  const CacheKey key = keys_.key(kind, backend_.identity_hash, path);
+  const ObjectId id = backend_.object_id(path, kind);
   // A rename within one directory affects its listing twice.
-  const bool known = std::ranges::any_of(objects_, [&](const AffectedObject& object) { return object.key == key; });
-  if (!known) objects_.push_back({RecordPath(backend_.seeds, path), kind, key});
+  const auto is_same = [&](const AffectedObject& known) { return known.id == id && known.path == path; };
+  if (std::ranges::none_of(objects_, is_same)) objects_.push_back({path, kind, id});
 }
 
 void MutationPlan::add_listings_above(PathView path) {
@@ -43,7 +44,6 @@ void MutationPlan::affect_file(PathView path) {
 void MutationPlan::affect_subtree(PathView path) {
   add(path, ObjectKind::subtree);
   affect_path(path);
-  subtrees_.emplace_back(path.text());
 }
 
 void MutationPlan::affect_ancestors(PathView path) {
@@ -54,14 +54,47 @@ void MutationPlan::affect_ancestors(PathView path) {
   }
 }
 
-void MutationPlan::may_create_ancestors(PathView path) {
-  // A shared lock prevents the parent's removal, but allows concurrent mutations of its other entries.
-  lock(path.parent(), PathLockKind::shared);
-  creates_ancestors_of_.push_back(path);
+PathView MutationPlan::common_ancestor() const {
+  std::optional<PathView> ancestor;
+  for (const AffectedObject& object : objects_) {
+    if (object.kind == ObjectKind::listing) continue;
+    if (!ancestor) ancestor = object.path;
+    while (!object.path.is_within(*ancestor)) ancestor = ancestor->parent();
+  }
+  return ancestor.value_or(PathView());
 }
 
-void MutationPlan::affect_creatable_ancestors() {
-  for (const PathView path : creates_ancestors_of_) affect_ancestors(path);
+std::vector<ObjectId> MutationPlan::log_objects() const {
+  std::vector<ObjectId> ids;
+  ids.reserve(std::min(objects_.size(), kMaxLogObjects));
+  if (objects_.size() <= kMaxLogObjects) {
+    for (const AffectedObject& object : objects_) ids.push_back(object.id);
+    return ids;
+  }
+  const PathView ancestor = common_ancestor();
+  ids.push_back(backend_.object_id(ancestor, ObjectKind::subtree));
+  for (const AffectedObject& object : objects_) {
+    if (!object.path.is_within(ancestor)) ids.push_back(object.id);
+  }
+  if (ids.size() > kMaxLogObjects) ids = {backend_.object_id(PathView(), ObjectKind::subtree)};
+  return ids;
+}
+
+// The subtrees also cover a write of the same file through a symlink, which commits the subtree of its real location.
+std::vector<ObjectId> MutationPlan::covering_objects() const {
+  std::vector<ObjectId> ids;
+  for (const AffectedObject& object : objects_) {
+    if (object.kind != ObjectKind::file) continue;
+    ids.push_back(object.id);
+    if (!rule_enabled(Rule::kNoPutAfterAliasWrite)) continue;
+    for (PathView at = object.path;; at = at.parent()) {
+      ids.push_back(backend_.object_id(at, ObjectKind::subtree));
+      if (at.is_root()) break;
+    }
+  }
+  std::ranges::sort(ids);
+  ids.erase(std::ranges::unique(ids).begin(), ids.end());
+  return ids;
 }
 
 }  // namespace ragfs

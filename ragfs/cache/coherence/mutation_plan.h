@@ -1,16 +1,15 @@
-// MutationPlan: the paths that one mutation locks and the cache entries that it invalidates (docs/design.md 3.1).
+// MutationPlan: the paths that one mutation locks and the cache entries that it invalidates.
 //
-// The plan only collects them; Mutation takes the locks and records the invalidations. To "affect" an entry is to add
-// it to the entries that will be invalidated.
+// The plan only collects them; Mutation takes the locks and appends to the log. To "affect" an entry is to add it to
+// the entries that will be invalidated. These must not depend on a lookup in the backend: the locks do not exclude
+// other processes, so its result may be outdated by the time of the backend call.
 // Thread-safety: belongs to one thread.
 #pragma once
 
 #include <span>
-#include <string>
 #include <vector>
 
 #include "ragfs/cache/coherence/backend_domain.h"
-#include "ragfs/cache/coherence/mutation_table.h"
 #include "ragfs/cache/format/key_space.h"
 #include "ragfs/file_system.h"
 
@@ -18,15 +17,15 @@ namespace ragfs {
 
 // An entry or subtree that a mutation invalidates.
 struct AffectedObject {
-  RecordPath record;
+  PathView path;
   ObjectKind kind;
-  CacheKey key;
+  ObjectId id;
 };
 
-// Paths are relative to the identity's root. Their text, and the constructor's arguments, must outlive the mutation.
+// Paths are relative to the identity's root. Their text, and the constructor's arguments, must outlive the plan.
 class MutationPlan {
  public:
-  MutationPlan(const KeySpace& keys, BackendDomain& backend, const FileSystemTraits& traits);
+  MutationPlan(BackendDomain& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
   // These three also affect the parent's listing. With the trait `directory_times`, they affect the grandparent's
@@ -37,31 +36,33 @@ class MutationPlan {
   // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
   // last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
-  // Declares that the operation creates missing ancestors of `path`. Adds a shared lock on the parent, which
-  // prevents its removal, but affects no entry. Once the locks are held, the caller must call affect_ancestors() if the
-  // parent is missing or may still disappear (WritePath::plan_missing_ancestors()).
-  void may_create_ancestors(PathView path);
-  // Calls affect_ancestors() for each path passed to may_create_ancestors(). Mutation::commit() uses it after a backend
-  // call with an unknown outcome. That call may take effect after the lock is released and recreate removed ancestors.
-  void affect_creatable_ancestors();
+  // Declares that the affected subtree at `path` probably has entries. It then gets a `subtree:` key, and a sweep
+  // deletes its entries. Validity depends on neither, so the caller may use a lookup to decide.
+  void expect_entries_below(PathView path) { directories_.push_back(path); }
 
   BackendDomain& backend() const { return backend_; }
   const FileSystemTraits& traits() const { return traits_; }
   const std::vector<PathLockRequest>& locks() const { return locks_; }
   std::span<const AffectedObject> objects() const { return objects_; }
-  std::span<const std::string> subtrees() const { return subtrees_; }
+  std::span<const PathView> directories() const { return directories_; }  // from expect_entries_below()
+
+  // The objects for a log entry: at most kMaxLogObjects, which together cover all affected ones.
+  std::vector<ObjectId> log_objects() const;
+  // The affected files and the subtrees at and above them. If another mutation names one of these while this one runs,
+  // only the backend knows which came last.
+  std::vector<ObjectId> covering_objects() const;
 
  private:
   void add(PathView path, ObjectKind kind);
   void add_listings_above(PathView path);
+  // The deepest path that contains all affected files and subtrees.
+  PathView common_ancestor() const;
 
-  const KeySpace& keys_;
   BackendDomain& backend_;
   const FileSystemTraits& traits_;
   std::vector<PathLockRequest> locks_;
   std::vector<AffectedObject> objects_;
-  std::vector<PathView> creates_ancestors_of_;
-  std::vector<std::string> subtrees_;
+  std::vector<PathView> directories_;
 };
 
 }  // namespace ragfs

@@ -7,9 +7,9 @@
 // mount then stops caching, and each of its mutations invalidates the whole identity.
 //
 // A mutation marks the root as moved while it holds the lock on its paths (the mutation lock; see mutation.h). It does
-// so after it has marked its records as running, and before the backend call. Other calls check moved() after
-// registering their fill or taking their lock. So a call either sees the move, or is older than the mutation, whose
-// records invalidate its entries. Moves by other programs are not detected.
+// so after it has appended its intent, and before the backend call. Other calls check moved() after taking their stamp
+// or their lock. So a call either sees the move, or is older than the mutation, whose commit invalidates its entries.
+// Moves by other processes are detected when their inotify event arrives (outside_changes.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -1,8 +1,8 @@
 // InflightTable: single-flight for backend reads. Concurrent misses of one key share one read, called a flight.
 //
 // The first reader (the leader) reads the backend, and the others (followers) receive its result or error. A reader may
-// join only a flight that is at least as new as every record it saw, so it never gets data from before a completed
-// mutation. Otherwise it leads a new flight. The old flight's followers keep the old result, which is valid for them.
+// join only a flight whose stamp is still valid, so it never gets data from before a completed mutation. Otherwise it
+// leads a new flight. The old flight's followers keep the old result, which is valid for them.
 //
 // A leader is also replaced after `leader_timeout_ms`. A follower that times out does not start a second read. If a
 // leader ends without a result, its followers get the error `internal`.
@@ -24,7 +24,7 @@
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/coordination/log_view.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
@@ -58,8 +58,7 @@ struct FlightKey {
 template <typename T>
 class Flight {
  public:
-  Flight(const FlightKey& key, uint64_t start, uint64_t epoch, int64_t began_ns)
-      : key_(key), start_(start), epoch_(epoch), began_ns_(began_ns) {}
+  Flight(const FlightKey& key, Stamp stamp, int64_t began_ns) : key_(key), stamp_(stamp), began_ns_(began_ns) {}
 
   // Called only by the leader; later calls are ignored. `aliased`: the path has other names, whose mutations leave no
   // record for it. FillCoordinator then decides for each follower whether it may use the result.
@@ -75,14 +74,12 @@ class Flight {
 
   // The key's path is valid only while the flight is in the table.
   const FlightKey& key() const { return key_; }
-  uint64_t start() const { return start_; }  // the sequence number from before the leader's read
-  uint64_t epoch() const { return epoch_; }
+  Stamp stamp() const { return stamp_; }  // from before the leader's read
   int64_t began_ns() const { return began_ns_; }
 
  private:
   const FlightKey key_;
-  const uint64_t start_;
-  const uint64_t epoch_;
+  const Stamp stamp_;
   const int64_t began_ns_;
   OneShotEvent done_;
   std::optional<Result<T>> result_;  // written before done_ is set, then constant
@@ -133,32 +130,30 @@ class InflightTable {
 
   explicit InflightTable(InflightLimits limits = {}) : limits_(limits) {}
 
-  // Joins or starts a flight. `bound` is the highest sequence number in the key's records, none of which may be
-  // running. `start` is the sequence number, and `epoch` the epoch, of the reader's fill. `now_ns` must always come
-  // from the same clock. Flights of age `max_age_ns` or more are not joined: they could hide an external edit for too
-  // long.
-  Entry enter(const FlightKey& key, uint64_t bound, uint64_t start, uint64_t epoch, int64_t now_ns,
-              int64_t max_age_ns = INT64_MAX) {
+  // Joins a flight if `is_valid(its stamp)`, which must not block, and otherwise starts one with `stamp`. `now_ns` must
+  // always come from the same clock. Flights of age `max_age_ns` or more are not joined: they could hide an outside
+  // change for too long.
+  template <typename IsValid>
+  Entry enter(const FlightKey& key, Stamp stamp, int64_t now_ns, int64_t max_age_ns, const IsValid& is_valid) {
     Shard& shard = shard_of(key.hash);
     MutexLock lock(shard.mutex);
     if (Slot* const found = shard.find(key); found != nullptr) {
       const Flight<T>& flight = *found->flight;
-      const bool fresh = flight.start() >= bound || !rule_enabled(Rule::kFlightRecords);
       const int64_t age_ns = now_ns - flight.began_ns();
       const bool late = age_ns > limits_.leader_timeout_ms * 1'000'000;
-      if (fresh && flight.epoch() == epoch && !late && age_ns < max_age_ns) {
+      if (!late && age_ns < max_age_ns && is_valid(flight.stamp())) {
         counts_.followers.fetch_add(1, std::memory_order_relaxed);
         return {Role::follower, found->flight, std::nullopt};
       }
       if (late) counts_.leaders_replaced.fetch_add(1, std::memory_order_relaxed);
-      found->flight = std::make_shared<Flight<T>>(key, start, epoch, now_ns);
+      found->flight = std::make_shared<Flight<T>>(key, stamp, now_ns);
       return lead(found->flight);
     }
     if (size_.load(std::memory_order_relaxed) >= limits_.max_flights) {
       counts_.overflows.fetch_add(1, std::memory_order_relaxed);
       return {};
     }
-    shard.slots.push_back({key.hash, std::make_shared<Flight<T>>(key, start, epoch, now_ns)});
+    shard.slots.push_back({key.hash, std::make_shared<Flight<T>>(key, stamp, now_ns)});
     size_.fetch_add(1, std::memory_order_relaxed);
     return lead(shard.slots.back().flight);
   }
@@ -170,19 +165,6 @@ class InflightTable {
     if (flight.wait(until)) return flight.result();
     counts_.follower_timeouts.fetch_add(1, std::memory_order_relaxed);
     return fail(ErrorCode::timeout, "timed out waiting for a concurrent read of the same path");
-  }
-
-  // Keeps later readers from joining the flights of all keys with this hash. A mutation calls it when it commits,
-  // because those flights may return the old data. Their leaders and present followers are not affected.
-  // This is a second safeguard. The mutation's record is set first and is kept while an older flight runs, so the
-  // `bound` check in enter() rejects the same flights. That check alone covers subtree mutations, and flights that
-  // enter the table during or after this call. An empty table can therefore be skipped without taking the lock.
-  void close(uint64_t key_hash) {
-    if (size_.load(std::memory_order_seq_cst) == 0) return;
-    Shard& shard = shard_of(key_hash);
-    MutexLock lock(shard.mutex);
-    const size_t removed = std::erase_if(shard.slots, [&](const Slot& slot) { return slot.key_hash == key_hash; });
-    size_.fetch_sub(removed, std::memory_order_relaxed);
   }
 
   size_t active() const { return size_.load(std::memory_order_relaxed); }

@@ -12,7 +12,7 @@ namespace {
 static_assert(std::endian::native == std::endian::little, "the format is little-endian and the header is copied as is");
 
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
-constexpr uint8_t kFormatVersion = 1;    // readers reject other versions; increment it when Header changes
+constexpr uint8_t kFormatVersion = 2;    // readers reject other versions; increment it when Header changes
 
 struct Header {
   uint32_t magic;

@@ -2,7 +2,7 @@
 //
 // An envelope consists of a fixed header, the path, the backend version and the payload (a file's bytes or a packed
 // listing). One checksum covers all of them. Decoding neither copies nor allocates: its views point into the input.
-// An envelope of kind `subtree` holds only a sequence number for external tools (cache_writer.h); lookups ignore it.
+// An envelope of kind `subtree` holds only a log position for external tools (cache_writer.h); lookups ignore it.
 // Thread-safety: pure functions.
 #pragma once
 
@@ -18,15 +18,14 @@
 namespace ragfs {
 
 // The metadata of an entry. Times are nanoseconds since 1970-01-01 UTC.
-// Each backend identity has a salt that is mixed into `epoch`, so a new salt invalidates only that backend's entries.
 struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
   uint64_t identity_hash = 0;  // of the backend
-  uint64_t epoch = 0;          // in which it was written, XOR the identity's salt (BackendDomain)
-  uint64_t stamp = 0;          // sequence number at the start of the fill, or that of the write's commit
+  uint64_t epoch = 0;          // with `stamp`, the entry's Stamp (coordination/log_view.h); 0 = none
+  uint64_t stamp = 0;          // log position at the start of the fill, or that of the write's commit
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;      // logical expiry; 0 = never
-  uint64_t scope_generation = 0;  // sequence number of the newest enclosing subtree record; not validated
+  uint64_t scope_generation = 0;  // equals `stamp` for the kind `subtree`, otherwise 0
   uint64_t size = 0;              // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;

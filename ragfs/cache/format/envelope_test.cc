@@ -95,7 +95,7 @@ TEST(Envelope, RejectsOtherFormats) {
   EXPECT_FALSE(decode_envelope(std::string(4'096, '\0'), false));
   EXPECT_FALSE(decode_envelope(std::string(4'096, '\xff'), false));
   std::string other_version = make_object(sample_info(), "x");
-  other_version[4] = 2;
+  other_version[4] = 1;
   EXPECT_FALSE(decode_envelope(other_version, false));
   for (const char kind : {'\0', '\x04', '\xff'}) {
     std::string other_kind = make_object(sample_info(), "x");

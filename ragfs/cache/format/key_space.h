@@ -22,7 +22,7 @@
 namespace ragfs {
 
 // The kind of an object; its key begins with "file", "dir" or "subtree". A `subtree:` key tells other tools the
-// sequence number of the last mutation of that subtree as a whole; lookups never read it. Envelopes store these
+// log position of the last mutation of that subtree as a whole; lookups never read it. Envelopes store these
 // enum values, so never renumber them.
 enum class ObjectKind : uint8_t { file = 1, listing = 2, subtree = 3 };
 
@@ -34,8 +34,7 @@ constexpr uint64_t hash_of_kind(uint64_t text_hash, ObjectKind kind) {
 
 // Returns the length in bytes of the prefix of `path` that names its scope. A scope is one of OpenViking's units of
 // data: /{account}/resources/<r>, /{account}/user/<space>, /{account}/agent/<space>, /{account}/session/<id> or
-// /{account}/temp. For other paths it is the account. Records are never folded above their scope, and hot keys are
-// tracked per scope.
+// /{account}/temp. For other paths it is the account. Hot keys are tracked per scope.
 size_t scope_length(PathView path);
 
 // Encodes a namespace or account as described above.
@@ -47,11 +46,10 @@ class KeySpace {
 
   CacheKey key(ObjectKind kind, uint64_t identity_hash, PathView path) const;
   // Returns the 64-bit hash, key().hash(), without building the key's text.
-  uint64_t key_hash(ObjectKind kind, uint64_t identity_hash, PathView path) const {
-    return hash_of_kind(hash64(path.text(), text_seed(identity_hash)), kind);
+  // It also names the object in the invalidation log. All namespaces share that log, so the hash omits the namespace.
+  static uint64_t key_hash(ObjectKind kind, uint64_t identity_hash, PathView path) {
+    return hash_of_kind(hash64(path.text(), identity_hash), kind);
   }
-  // The seed with which key_hash() hashes the path. MutationTable uses it to compute the same hash.
-  uint64_t text_seed(uint64_t identity_hash) const { return identity_hash ^ namespace_seed_; }
   // The key prefixes of an account's files and listings. `subtree:` keys hold no user data and are excluded.
   std::array<std::string, 2> object_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace
@@ -63,7 +61,6 @@ class KeySpace {
     size_t size = 0;
   };
 
-  const uint64_t namespace_seed_;
   std::array<Prefix, 3> prefixes_;  // indexed by ObjectKind - 1
 };
 

@@ -120,7 +120,8 @@ TEST(KeySpace, EqualKeysHaveEqualHashes) {
   EXPECT_EQ(a.hash(), one.key_hash(ObjectKind::file, 5, PathView::from_normal("/a/b")));
   EXPECT_NE(a.hash(), one.key_hash(ObjectKind::listing, 5, PathView::from_normal("/a/b")));
   EXPECT_NE(a.hash(), one.key_hash(ObjectKind::file, 6, PathView::from_normal("/a/b")));
-  EXPECT_NE(a.hash(), KeySpace("other").key_hash(ObjectKind::file, 5, PathView::from_normal("/a/b")));
+  EXPECT_EQ(a.hash(), KeySpace("other").key(ObjectKind::file, 5, PathView::from_normal("/a/b")).hash())
+      << "all namespaces share one log";
   EXPECT_FALSE(a == one.key(ObjectKind::listing, 5, PathView::from_normal("/a/b")));
 }
 

@@ -51,8 +51,8 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   std::atomic<uint64_t> not_found{0};
   executor_.for_each(missing.size(), [&](size_t n) {
     const size_t i = missing[n];
-    // accept() revalidates an entry of an earlier epoch and, if it is unchanged, stores it as a current one.
-    if (found[i].old_epoch && reads_.accept(ctx, targets[i], std::move(found[i]))) {
+    // accept() revalidates an unconfirmed entry and, if it is unchanged, stores it as a current one.
+    if (found[i].unconfirmed && reads_.accept(ctx, targets[i], std::move(found[i]))) {
       ++revalidated;
     } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, targets[i], keys[i].kind)) {
       ++read;

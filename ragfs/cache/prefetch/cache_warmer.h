@@ -1,7 +1,7 @@
 // CacheWarmer: reports the most frequently read entries of one mount and loads them, for `ragfs cache warm`.
 //
 // These entries are the hot keys. Their read counts come from HotKeys, which is independent of the provider and can be
-// restored from the previous run (recovery/hot_keys_file.h). A hot key may therefore have no valid entry, for example
+// restored from the previous run (hot_keys_file.h). A hot key may therefore have no valid entry, for example
 // after an eviction, a mutation or a restart. Unlike ReadAhead::warm(), warm() waits until the entries are loaded.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -27,7 +27,7 @@ class CacheWarmer {
   // The hot keys at and below `path`, hottest first. Paths are relative to the mount.
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
   // Looks up the hot keys at and below `path` in batches, and fills the missing entries in parallel on the executor.
-  // An entry of an earlier epoch is revalidated first. Adds the counts to `report`, including those of failed reads.
+  // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
 

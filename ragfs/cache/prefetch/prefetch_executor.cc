@@ -22,11 +22,6 @@ Result<void> PrefetchConfig::validate() const {
 }
 
 PrefetchExecutor::~PrefetchExecutor() {
-  if (in_child_.load()) {
-    // The threads do not exist here, and the mutex may be locked.
-    for (Thread& thread : threads_) thread.detach();
-    return;
-  }
   std::vector<Thread> threads;
   {
     MutexLock lock(mutex_);
@@ -73,7 +68,6 @@ void PrefetchExecutor::start_thread() {
 }
 
 void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
-  if (in_child_.load()) return;
   MutexLock lock(mutex_);
   const bool accepted =
       !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
@@ -146,7 +140,6 @@ bool PrefetchExecutor::may_continue(CacheCounters& owner) {
 }
 
 bool PrefetchExecutor::stop(CacheCounters& owner, Deadline deadline) {
-  if (in_child_.load()) return true;
   std::vector<Task> dropped;  // destroyed after the lock is released
   MutexLock lock(mutex_);
   owners_[&owner].stopped = true;
@@ -169,7 +162,6 @@ bool PrefetchExecutor::stop(CacheCounters& owner, Deadline deadline) {
 }
 
 void PrefetchExecutor::remove_owner(const CacheCounters& owner) {
-  if (in_child_.load()) return;
   MutexLock lock(mutex_);
   owners_.erase(&owner);
 }

@@ -62,9 +62,6 @@ class PrefetchExecutor {
   // True if all threads, including the monitor, sleep until the next task. For tests.
   bool is_sleeping() const;
 
-  // For a child of fork(), in which the threads do not exist.
-  void abandon_in_child() noexcept { in_child_.store(true); }
-
   const PrefetchConfig& config() const { return config_; }
 
  private:
@@ -104,7 +101,6 @@ class PrefetchExecutor {
   const PrefetchConfig config_;
   PrefetchBudget budget_;
   const Clock& rate_clock_;
-  std::atomic<bool> in_child_{false};
   std::atomic<bool> busy_{false};
   mutable Mutex mutex_;
   CondVar work_available_;

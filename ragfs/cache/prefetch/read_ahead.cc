@@ -39,11 +39,10 @@ size_t find_name(std::string_view text, std::string_view name) {
 
 }  // namespace
 
-ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, const EpochState& epochs, CacheTiers& tiers,
-                     CacheReader& reader, FillCoordinator& fills, PrefetchExecutor& executor)
+ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader,
+                     FillCoordinator& fills, PrefetchExecutor& executor)
     : mount_(mount),
       clock_(clock),
-      epochs_(epochs),
       tiers_(tiers),
       reader_(reader),
       fills_(fills),
@@ -59,9 +58,11 @@ ReadAhead::~ReadAhead() {
 
 bool ReadAhead::stop(Deadline deadline) { return executor_.stop(mount_.counters(), deadline); }
 
-bool ReadAhead::provider_available() const {
+bool ReadAhead::can_fill() const {
   const BreakerState state = tiers_.provider().state();
-  return !epochs_.is_bypassed() && (state == BreakerState::closed || state == BreakerState::probing);
+  const BackendDomain& backend = *mount_.identity();
+  const bool has_log = !backend.shared.load(std::memory_order_relaxed) && backend.coordinator->view().now().epoch != 0;
+  return has_log && state != BreakerState::open;
 }
 
 bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
@@ -70,7 +71,7 @@ bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
 }
 
 bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
-  if (!predicts_ || throttled() || !provider_available()) return false;
+  if (!predicts_ || throttled() || !can_fill()) return false;
   // The hash seed depends on the trigger, so each trigger has its own cooldown for a path.
   if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
@@ -138,7 +139,7 @@ void ReadAhead::continue_sequence(PathView path) {
 
 // Runs on every miss, so the cheap tests come first.
 void ReadAhead::enter_scope(PathView path) {
-  if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !provider_available()) return;
+  if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !can_fill()) return;
   const MountPath target(mount_, path);
   const std::string_view scope = target.at.path.text().substr(0, scope_length(target.at.path));
   if (!cooldown_.try_admit(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
@@ -266,7 +267,7 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
 
 void ReadAhead::read_items(const std::vector<Item>& items) {
   expire_unread();
-  if (!provider_available()) return count(CacheCounter::prefetch_dropped);
+  if (!can_fill()) return count(CacheCounter::prefetch_dropped);
   const size_t limit = executor_.config().max_objects;
   std::deque<MountPath> targets;
   std::vector<const Item*> candidates;
@@ -283,8 +284,8 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
     candidates.push_back(&item);
     keys_to_find.push_back({&target.at, item.kind});
   }
-  if (keys_to_find.empty()) return;
   Context ctx;
+  if (keys_to_find.empty() || !keys_to_find.front().at->make_current(ctx.deadline)) return;
   // With is_prefetch, the new entries are evicted first until they are read. The items of warm(), which are never mixed
   // with others, are not predictions but restore the working set, so they are stored as ordinary entries.
   ctx.is_prefetch = items.front().reason != Reason::warm;
@@ -293,8 +294,8 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
   RAGFS_PAUSE_POINT("prefetch.looked_up");
   size_t read = 0;
   for (size_t i = 0; i < candidates.size(); ++i) {
-    // An entry of an old epoch is left to its next reader, which revalidates it and reads the file only if it changed.
-    if (found[i].hit || found[i].old_epoch) {
+    // An unconfirmed entry is left to its next reader, which revalidates it and reads the file only if it changed.
+    if (found[i].hit || found[i].unconfirmed) {
       // A copy to the near cache saves a later reader the round trip.
       if (found[i].copied_to_near) count_fill(*candidates[i], found[i].hit->envelope.payload.size());
       continue;
@@ -302,7 +303,7 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
     if (read >= limit) break;
     if (!executor_.may_continue(mount_.counters())) return;
     if (!may_read(candidates[i]->path, candidates[i]->kind)) continue;
-    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at)) continue;
+    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at, ctx.deadline)) continue;
     ++read;
     (void)read_item(ctx, *candidates[i], targets[i]);
   }

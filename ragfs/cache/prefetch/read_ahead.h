@@ -29,8 +29,8 @@ namespace ragfs {
 
 class ReadAhead {
  public:
-  ReadAhead(MountState& mount, const DomainClock& clock, const EpochState& epochs, CacheTiers& tiers,
-            CacheReader& reader, FillCoordinator& fills, PrefetchExecutor& executor);
+  ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills,
+            PrefetchExecutor& executor);
   // Waits for running tasks.
   ~ReadAhead();
   ReadAhead(const ReadAhead&) = delete;
@@ -127,7 +127,8 @@ class ReadAhead {
   SharedListing cached_listing(const MountPath& target);
   // True if the mount caches `path` and its cache policy allows prefetching it.
   bool may_read(PathView path, ObjectKind kind) const;
-  bool provider_available() const;
+  // False while the provider is bypassed, or every hit is revalidated: a prefetch would then save no backend call.
+  bool can_fill() const;
   void count(CacheCounter counter, uint64_t by = 1) { mount_.counters().add(counter, by); }
   // Counts a finished prefetch and remembers it in unread_.
   void count_fill(const Item& item, uint64_t bytes);
@@ -137,7 +138,6 @@ class ReadAhead {
 
   MountState& mount_;
   const DomainClock& clock_;
-  const EpochState& epochs_;
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;

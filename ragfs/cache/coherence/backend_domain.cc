@@ -1,0 +1,25 @@
+#include "ragfs/cache/coherence/backend_domain.h"
+
+#include <algorithm>
+
+namespace ragfs {
+
+Freshness CachePath::check_subtrees(Stamp stamp) const {
+  if (!view().subtrees_changed_since(stamp) || !rule_enabled(Rule::kSubtreeCheck)) return Freshness::valid;
+  Freshness worst = Freshness::valid;
+  for (PathView at = path;; at = at.parent()) {
+    worst = std::max(worst, view().check(backend->object_id(at, ObjectKind::subtree), stamp));
+    if (at.is_root()) return worst;
+  }
+}
+
+Freshness CachePath::check_entry(ObjectKind kind, Stamp stamp) const {
+  return std::max(check_subtrees(stamp), check_own(kind, stamp));
+}
+
+Freshness CachePath::check_path(Stamp stamp) const {
+  const Freshness as_file = check_entry(ObjectKind::file, stamp);
+  return rule_enabled(Rule::kBothRecords) ? std::max(as_file, check_own(ObjectKind::listing, stamp)) : as_file;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,33 @@
+// OwnWrites: the versions of the files that this process wrote last.
+//
+// inotify also reports this process's writes. Comparing versions recognizes them, so that they stay cached. The table
+// has a fixed size. A file that loses its slot to another one is revalidated like an outside change.
+// Thread-safety: all methods may be called from any thread; lock-free.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <string_view>
+
+#include "ragfs/base/hash.h"
+
+namespace ragfs {
+
+// `file` is the file's ObjectId.
+class OwnWrites {
+ public:
+  void add(uint64_t file, std::string_view version) noexcept { slot_of(file).store(hash64(version, file)); }
+  void forget(uint64_t file) noexcept { slot_of(file).store(0); }
+  bool contains(uint64_t file, std::string_view version) noexcept {
+    return !version.empty() && slot_of(file).load() == hash64(version, file);
+  }
+
+ private:
+  static constexpr size_t kSlots = 4096;
+  std::atomic<uint64_t>& slot_of(uint64_t file) noexcept { return slots_[(file >> 1) % kSlots]; }
+
+  std::array<std::atomic<uint64_t>, kSlots> slots_{};
+};
+
+}  // namespace ragfs
