@@ -47,9 +47,6 @@ class MapProvider final : public ragfs::CacheProvider {
     return {};
   }
 
-  // Constant, because this store cannot restart or roll back while the process runs.
-  std::string incarnation() const override { return "1"; }
-
   ragfs::Result<void> close(ragfs::Deadline /*deadline*/) override {
     closed_ = true;
     return {};

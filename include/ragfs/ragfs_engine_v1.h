@@ -12,7 +12,7 @@
 // region given to register_memory() stays valid until destroy(). Text is UTF-8. Keys are not NUL-terminated.
 // Semantics: a put overwrites. It reports RAGFS_ENGINE_OK only after the engine has confirmed it; a later get then
 // returns the new value or a miss. Erasing an absent key succeeds. A failure is never reported as RAGFS_ENGINE_MISS.
-// If an older value can reappear, the plugin must change its incarnation or report the ability `may_resurrect`.
+// After a restart or failover of the engine, an older value may reappear; RAGFS validates every value that it reads.
 // Limits: a key has 1 to 255 characters of [A-Za-z0-9:_-]. A value has 16 to `max_value_bytes` bytes. A call has at
 // most `max_batch_keys` items. The keys of a put or an erase are distinct; the keys of a get may repeat.
 #pragma once
@@ -69,10 +69,8 @@ typedef struct ragfs_engine_v1_abilities {
   uint32_t native_ttl;       /* 1: the engine enforces ttl_ms */
   uint32_t atomic_put;       /* maximum items in put_if_absent_tx; 0 = not supported */
   uint32_t whole_values;     /* 1: a get during a put returns the old or the new value; 0: possibly a mixture */
-  uint32_t may_resurrect;    /* 1: an erased or overwritten value can reappear */
   uint32_t outlives_process; /* 1: values survive destroy() and create() */
   uint32_t max_batch_keys;   /* maximum items in one call; at least 1 */
-  uint32_t reserved;         /* 0 */
   uint64_t max_value_bytes;
 } ragfs_engine_v1_abilities;
 
@@ -106,9 +104,6 @@ typedef struct ragfs_engine_v1 {
 
   /* Sends a request to the engine and returns its status within timeout_ms. */
   int32_t (*health)(ragfs_engine_v1_handle* handle, int64_t timeout_ms);
-  /* Writes a NUL-terminated ID that changes whenever acknowledged writes may have been lost. It must be cheap and must
-   * not block: it is called after every failed call, after the next successful call, and every second. */
-  void (*incarnation)(ragfs_engine_v1_handle* handle, char* out, size_t out_size);
   /* Writes a NUL-terminated description of the calling thread's last failure, or "" if there is none. */
   void (*last_error)(ragfs_engine_v1_handle* handle, char* out, size_t out_size);
   /* Writes configuration warning `number` (from 0), NUL-terminated. Returns 0 if there is no such warning. */

@@ -22,7 +22,6 @@ struct ragfs_engine_v1_handle {
     std::list<std::string>::iterator position;  // in `order`
   };
   const uint64_t capacity_bytes;
-  const std::string incarnation;
   std::mutex mutex;
   std::unordered_map<std::string, Value> values;
   std::list<std::string> order;  // keys, oldest first
@@ -98,8 +97,7 @@ int32_t create(const ragfs_engine_v1_option* options, size_t count, Handle** out
       return RAGFS_ENGINE_INVALID_ARGUMENT;
     }
   }
-  const auto now = std::chrono::system_clock::now().time_since_epoch().count();
-  *out = new Handle{capacity_bytes, "example-" + std::to_string(now)};
+  *out = new Handle{capacity_bytes};
   return RAGFS_ENGINE_OK;
 }
 
@@ -150,7 +148,6 @@ int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
 }
 
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
-void incarnation(Handle* handle, char* out, size_t out_size) { copy_string(handle->incarnation, out, out_size); }
 void last_error(Handle*, char* out, size_t out_size) { copy_string("", out, out_size); }
 // Writes configuration warning `number` and returns 1, or returns 0 if there is none. This engine has one warning.
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
@@ -176,7 +173,6 @@ extern "C" __attribute__((visibility("default"))) const ragfs_engine_v1* ragfs_e
                                         erase_many,
                                         put_if_absent_tx,
                                         health,
-                                        incarnation,
                                         last_error,
                                         warning};
   return &table;

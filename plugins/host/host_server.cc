@@ -107,8 +107,8 @@ void HostServer::handle_gets(std::vector<Request*>& gets) {
     all.insert(all.end(), items.begin(), items.end());
     timeout_ms = std::max(timeout_ms, request->header.timeout_ms);
   }
-  // call() returns true after an engine failure. Each item has its own status, so the status of the reply is always OK.
-  record_outcome(plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms)));
+  // Each item has its own status, so the status of the reply is always OK.
+  plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms));
   const std::string message = plugin_.last_error();
   size_t offset = 0;
   for (const Request* request : gets) {
@@ -128,13 +128,12 @@ void HostServer::handle_other(const Request& request) {
     case Op::put:
     case Op::erase:
     case Op::put_if_absent_tx:
-      record_outcome(plugin_.call(op, items, deadline));
+      plugin_.call(op, items, deadline);
       message = plugin_.last_error();
       break;
     case Op::health:
       status = plugin_.health(deadline);
       if (status != RAGFS_ENGINE_OK) message = plugin_.last_error();
-      record_outcome(engine_failed(status));
       break;
     case Op::warnings:
       for (const std::string& line : plugin_.warnings()) message += line + "\n";
@@ -143,29 +142,6 @@ void HostServer::handle_other(const Request& request) {
     default: status = RAGFS_ENGINE_NOT_SUPPORTED; break;
   }
   send_reply(request, status, items, message);
-}
-
-void HostServer::record_outcome(bool failed) {
-  const uint64_t failures = failed ? ++failures_ : failures_.load();
-  if (failures == failures_at_last_success_) return;
-  ++invalidations_;
-  if (!failed) failures_at_last_success_ = failures;
-}
-
-uint64_t HostServer::incarnation() {
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  const uint64_t invalidations = invalidations_;
-  if (handled_invalidations_ == invalidations && now_ns - refreshed_at_ns_ <= kNsPerSec) return incarnation_;
-  // Every caller queries the engine itself, so no reply carries the old incarnation while another thread refreshes it.
-  const uint64_t sequence = ++refresh_sequence_;
-  const uint64_t hash = hash64(plugin_.incarnation());
-  const MutexLock lock(incarnation_mutex_);
-  if (sequence < published_sequence_) return hash;  // a later refresh has already published its result
-  published_sequence_ = sequence;
-  incarnation_ = hash;
-  refreshed_at_ns_ = now_ns;
-  handled_invalidations_ = invalidations;
-  return hash;
 }
 
 void HostServer::send_reply(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
@@ -178,7 +154,6 @@ void HostServer::send_reply(const Request& request, int32_t status, std::span<co
   FrameHeader header;
   header.op = request.header.op | kReplyBit;
   header.id = request.header.id;
-  header.incarnation = incarnation();
   header.count = static_cast<uint32_t>(results.size());
   header.status = status;
   const std::string frame = make_frame(header, reply_body(results, message));

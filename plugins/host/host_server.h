@@ -48,26 +48,10 @@ class HostServer {
   std::vector<ragfs_engine_v1_item> items_of(const Request& request) const;
   void send_reply(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
                   std::string_view message);
-  // Invalidates the cached incarnation after a failed call, and again after the next successful call, because the
-  // engine may have reconnected to another server in between.
-  void record_outcome(bool failed);
-  // Returns the hash of the engine's incarnation. Every reply carries it, so that the client can detect that the engine
-  // may have lost writes. The cached value is refreshed every second and when invalidated.
-  uint64_t incarnation();
 
   const HostServerConfig config_;
   Plugin& plugin_;
   std::atomic<bool> stopped_{false};
-  std::atomic<uint64_t> refresh_sequence_{0};  // numbers the refreshes of the incarnation in starting order
-  Mutex incarnation_mutex_;                    // orders the results of concurrent refreshes
-  uint64_t published_sequence_ RAGFS_GUARDED_BY(incarnation_mutex_) = 0;
-  // The cached incarnation is valid while these two counters are equal.
-  std::atomic<uint64_t> invalidations_{1};
-  std::atomic<uint64_t> handled_invalidations_{0};
-  std::atomic<uint64_t> failures_{0};
-  std::atomic<uint64_t> failures_at_last_success_{0};  // differs from failures_ until a call succeeds again
-  std::atomic<int64_t> refreshed_at_ns_{0};
-  std::atomic<uint64_t> incarnation_{0};
 
   std::atomic<uint32_t> idle_{0};  // workers waiting for a frame
   // The client reuses a request's part of the arena after the reply, and another worker may then get that part.

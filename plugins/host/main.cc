@@ -105,10 +105,8 @@ int serve(const std::string& file) {
                          reported.native_ttl,
                          reported.atomic_put,
                          reported.whole_values,
-                         reported.may_resurrect,
                          reported.outlives_process,
                          reported.max_batch_keys,
-                         0,  // reserved
                          reported.max_value_bytes};
   send_hello_reply(request, RAGFS_ENGINE_OK, hello, std::string(table.name) + "\n" + table.engine);
 

@@ -91,9 +91,8 @@ Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std:
   return std::unique_ptr<Plugin>(new Plugin(*table, handle));  // NOLINT: a private constructor
 }
 
-bool Plugin::call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const {
+void Plugin::call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const {
   const size_t batch_size = op == Op::put_if_absent_tx ? items.size() : abilities_.max_batch_keys;
-  bool failed = false;
   for (std::span<ragfs_engine_v1_item> rest = items; !rest.empty();) {
     const std::span<ragfs_engine_v1_item> batch = rest.first(std::min(batch_size, rest.size()));
     rest = rest.subspan(batch.size());
@@ -114,19 +113,10 @@ bool Plugin::call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadlin
     } else {
       set_all(RAGFS_ENGINE_NOT_SUPPORTED);
     }
-    for (const ragfs_engine_v1_item& item : batch) failed = failed || engine_failed(item.status);
   }
-  return failed;
 }
 
 int32_t Plugin::health(Deadline deadline) const { return table_->health(handle_, timeout_ms_of(deadline)); }
-
-std::string Plugin::incarnation() const {
-  std::array<char, kTextBytes> text{};
-  table_->incarnation(handle_, text.data(), text.size());
-  text.back() = '\0';
-  return text.data();
-}
 
 std::string Plugin::last_error() const {
   std::array<char, kTextBytes> text{};

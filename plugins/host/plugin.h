@@ -18,11 +18,6 @@
 
 namespace ragfs::engine {
 
-// Returns whether `status` reports a failure of the engine rather than a problem with one key or value.
-inline bool engine_failed(int32_t status) {
-  return status == RAGFS_ENGINE_UNAVAILABLE || status == RAGFS_ENGINE_TIMEOUT || status == RAGFS_ENGINE_INTERNAL;
-}
-
 class Plugin {
  public:
   // Each option is "name=value". Errors: config (the file is not a compatible plugin, or an option is invalid);
@@ -39,11 +34,10 @@ class Plugin {
 
   // Runs get, put, erase or put_if_absent_tx (which stores all items or none) and sets the status of every item. All
   // but put_if_absent_tx are split into batches of max_batch_keys; batches that would start after the deadline get
-  // TIMEOUT. Returns true if any status is an engine failure, in which case the incarnation may have changed.
-  bool call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const;
+  // TIMEOUT.
+  void call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const;
   // Returns a ragfs_engine_v1_status.
   int32_t health(Deadline deadline) const;
-  std::string incarnation() const;
   // Describes the calling thread's last failure, or returns "".
   std::string last_error() const;
   // Returns at most 64 configuration warnings.

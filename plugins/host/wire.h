@@ -41,10 +41,10 @@ struct FrameHeader {
   uint32_t magic = kFrameMagic;
   uint16_t version = kWireVersion;
   uint16_t op = 0;
-  uint64_t id = 0;           // request ID, repeated in the reply
-  uint64_t incarnation = 0;  // replies: hash of the engine's incarnation at the time of the reply
-  int64_t timeout_ms = 0;    // requests: how long the caller waits
-  uint32_t count = 0;        // number of items or results
+  uint64_t id = 0;  // request ID, repeated in the reply
+  uint64_t reserved = 0;
+  int64_t timeout_ms = 0;  // requests: how long the caller waits
+  uint32_t count = 0;      // number of items or results
   uint32_t body_size = 0;
   int32_t status = 0;     // replies without results: a ragfs_engine_v1_status
   uint32_t checksum = 0;  // CRC-32 of the header (with this field 0) and the body
@@ -77,13 +77,11 @@ struct HelloReply {
   uint32_t native_ttl = 0;
   uint32_t atomic_put = 0;
   uint32_t whole_values = 0;
-  uint32_t may_resurrect = 0;
   uint32_t outlives_process = 0;
   uint32_t max_batch_keys = 1;
-  uint32_t reserved = 0;
   uint64_t max_value_bytes = 0;
 };
-static_assert(sizeof(HelloReply) == 40);
+static_assert(sizeof(HelloReply) == 32);
 
 // Builds a frame and fills in its size and checksum. `body` must have at most kMaxBodyBytes.
 std::string make_frame(FrameHeader header, std::string_view body);

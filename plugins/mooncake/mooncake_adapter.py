@@ -21,7 +21,6 @@ import sys
 import threading
 import time
 import uuid
-import zlib
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -36,7 +35,6 @@ PINNED_VERSION = "0.3.13"
 MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expire
 RETRY_S = 0.02  # time for the store to evict
 BUSY_S = 0.005  # between attempts to erase an object that is BUSY
-INCARNATION_RETRY_S = 1.0  # between attempts to read the incarnation from an unreachable store
 MAX_EXPIRING = 100_000  # expiry times that Expiry tracks
 SPACE_PROBE_BYTES = 1 << 20
 
@@ -58,7 +56,6 @@ STATUS = {
     -1012: NOT_SUPPORTED,
 }
 LEASE_EXPIRED = -707
-DISCONNECTED = {-900, -901}  # after these errors, the master may have restarted and lost all objects
 
 
 class Items(NamedTuple):
@@ -204,7 +201,7 @@ class OffloadCandidates:
 class Store:
     """Adapts Mooncake's client to the engine interface: put overwrites, and every key gets its own status."""
 
-    INCARNATION_KEY = "ragfs:life"
+    PROBE_KEY = "ragfs:life"
 
     def __init__(self, options: dict[str, str], arena: int, arena_bytes: int):
         """Connects to the store. Raises InvalidOptions or Unreachable.
@@ -216,8 +213,6 @@ class Store:
         protocol, device = take("protocol", "tcp"), take("device", "")
         self.pin = take("pin", "soft")  # for PREFERRED values: none, soft (evicted last) or hard (never evicted)
         self.ssd_dir = take("ssd_dir", "")
-        # True if an erased object can reappear, because some client of the store offloads to a disk.
-        self.may_resurrect = take("may_resurrect", "0") == "1" or self.ssd_dir != ""
         master = take("master", "127.0.0.1:50051")
         segment_bytes, buffer_bytes = int(take("segment_bytes", "0")), int(take("buffer_bytes", "0"))
         replicas, preferred_segment = int(take("replicas", "1")), take("preferred_segment", "")
@@ -256,10 +251,6 @@ class Store:
         self.default_config = self.config(replicas, preferred_segment, False)
         self.preferred_config = self.config(replicas, preferred_segment, True)
         self.scratch = ctypes.create_string_buffer(64)
-        self.lock = threading.Lock()  # held while the incarnation is read
-        self.incarnation_stale = True
-        self.incarnation_hash = 0
-        self.next_refresh = 0.0
         self.expiry = Expiry(self.force_remove)
         self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
 
@@ -310,45 +301,9 @@ class Store:
         config.with_hard_pin = preferred and self.pin == "hard"
         return config
 
-    def check_connection(self, codes: list[int]) -> list[int]:
-        """Returns `codes`. If one of them shows a lost connection, incarnation() reads the ID again."""
-        if not DISCONNECTED.isdisjoint(codes):
-            self.incarnation_stale = True
-        return codes
-
     def force_remove(self, keys: list[str]) -> list[int]:
         """Removes objects even if they are leased or queued for offloading."""
-        return self.check_connection(self.client.batch_remove(keys, True)) if keys else []
-
-    def incarnation(self) -> int:
-        """Hashes an ID that is kept in the store and is therefore lost with its objects. Returns 0 if unknown."""
-        if not self.incarnation_stale:
-            return self.incarnation_hash
-        if time.monotonic() < self.next_refresh or not self.lock.acquire(blocking=False):
-            return 0
-        try:
-            at, size = ctypes.addressof(self.scratch), len(self.scratch)
-            got = self.client.get_into(self.INCARNATION_KEY, at, size)
-            if got in SSD_UNREADABLE:
-                self.force_remove([self.INCARNATION_KEY])
-                got = NOT_FOUND
-            if got == NOT_FOUND:
-                text = uuid.uuid4().hex.encode()
-                ctypes.memmove(at, text, len(text))
-                pinned = self.store_module.ReplicateConfig()
-                pinned.with_hard_pin = True
-                # A put does not overwrite, so read the key again in case another client stored an ID first.
-                self.client.put_from(self.INCARNATION_KEY, at, len(text), pinned)
-                got = self.client.get_into(self.INCARNATION_KEY, at, size)
-            if got <= 0:
-                self.next_refresh = time.monotonic() + INCARNATION_RETRY_S
-                return 0
-            text = self.scratch.raw[:got]
-            self.incarnation_hash = zlib.crc32(text) << 32 | zlib.adler32(text) | 1  # never 0
-            self.incarnation_stale = False
-            return self.incarnation_hash
-        finally:
-            self.lock.release()
+        return self.client.batch_remove(keys, True) if keys else []
 
     def get(self, items: Items) -> list[int]:
         codes = self.get_codes(items.keys, items.addresses, items.capacities)
@@ -356,7 +311,6 @@ class Store:
             results = [OK] * (RESULT_FIELDS * len(codes))
             results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
             return results
-        self.check_connection(codes)
         return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
                        for code, *one in zip(codes, items.keys, items.addresses, items.capacities))
 
@@ -438,7 +392,7 @@ class Store:
             return
         done = self.client.batch_upsert_from([items.keys[i] for i in indexes], [items.addresses[i] for i in indexes],
                                              [items.sizes[i] for i in indexes], config)
-        for i, code in zip(indexes, self.check_connection(done)):
+        for i, code in zip(indexes, done):
             codes[i] = code
 
     @staticmethod
@@ -489,18 +443,18 @@ class Store:
 
     def health(self) -> tuple[int, str]:
         """Healthy means reachable and writable. After a master restart, segments take time to register again."""
-        code = self.check_connection([self.client.is_exist(self.INCARNATION_KEY)])[0]
+        code = self.client.is_exist(self.PROBE_KEY)  # 0 for a missing key
+        if code == 0:
+            pinned = self.store_module.ReplicateConfig()
+            pinned.with_hard_pin = True
+            self.client.put_from(self.PROBE_KEY, ctypes.addressof(self.scratch), len(self.scratch), pinned)
+            code = self.client.is_exist(self.PROBE_KEY)  # another client may have stored it first
         if code < 0:
             return self.put_status(code), f"the master returned error {code}"
-        if code == 0:  # is_exist() returns 0 for a missing key: the store has lost the ID, so read a new one at once
-            self.incarnation_stale, self.next_refresh = True, 0.0
-        return (OK, "") if self.incarnation() != 0 else (UNAVAILABLE, "the store has no writable segment")
+        return (OK, "") if code > 0 else (UNAVAILABLE, "the store has no writable segment")
 
     def warnings(self) -> list[str]:
         out = []
         if not self.version().startswith(PINNED_VERSION):
             out.append(f"Mooncake's client is {self.version()}; only {PINNED_VERSION} has been tested")
-        if self.may_resurrect:
-            out.append("SSD offloading can restore erased objects, so RAGFS keeps each invalidation record until "
-                       "the erased object has expired")
         return out

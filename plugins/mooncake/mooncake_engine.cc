@@ -25,14 +25,9 @@ struct ragfs_engine_v1_handle {
   size_t replicas = 1;
   std::string segment;    // preferred segment (the memory that one client contributes to the store); "" = any
   bool soft_pin = false;  // evict preferred values last
-  // An erased or overwritten value can reappear, as it can when a segment offloads to an SSD.
-  bool may_resurrect = false;
   // The region passed to register_memory(), which contains the buffers of all items.
   void* registered = nullptr;
-  std::atomic<bool> incarnation_stale{true};  // the master may have restarted and lost all objects
   std::atomic<bool> unreachable{false};  // the last call failed to reach the master; another would block for seconds
-  std::mutex mutex;                      // guards `incarnation`
-  std::string incarnation;
 
   ~ragfs_engine_v1_handle() {
     if (registered != nullptr) (void)mooncake_store_unregister_buffer(store, registered);
@@ -52,7 +47,7 @@ using Clock = std::chrono::steady_clock;
 constexpr uint32_t kMaxBatchKeys = 256;
 constexpr uint64_t kMaxValueBytes = 64ULL << 20;
 constexpr auto kRetryDelay = std::chrono::milliseconds(20);  // time for the store to evict
-constexpr const char* kIncarnationKey = "ragfs:life";
+constexpr const char* kProbeKey = "ragfs:life";
 
 thread_local std::string last_failure;
 
@@ -61,7 +56,6 @@ bool is_busy(int64_t code) { return code == -703 || code == -706 || code == -708
 
 void set_result(Handle& handle, Item& item, int64_t code) {
   handle.unreachable = code == -900 || code == -901;  // the RPC to the master, Mooncake's index server, failed
-  if (handle.unreachable) handle.incarnation_stale = true;
   item.status = status_of(code);
   item.engine_code = static_cast<int32_t>(std::min<int64_t>(code, 0));
   // The statuses up to TOO_SMALL (OK, MISS and TOO_SMALL) are not failures.
@@ -85,7 +79,6 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
   const std::string pin = options.text("pin", "soft");
   if (pin == "hard") options.reject("pin: the C API does not support hard; use soft or none");
   handle->soft_pin = pin == "soft";
-  handle->may_resurrect = options.flag("may_resurrect");
   if (!options.text("ssd_dir").empty()) {
     options.reject("ssd_dir: the C API does not support it; use client: wheel");
   }
@@ -118,10 +111,9 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
 
 void destroy(Handle* handle) { delete handle; }
 
-void abilities(Handle* handle, ragfs_engine_v1_abilities* out) {
+void abilities(Handle*, ragfs_engine_v1_abilities* out) {
   ragfs_engine_v1_abilities reported{};
   reported.struct_size = out->struct_size;
-  reported.may_resurrect = handle->may_resurrect ? 1 : 0;
   reported.outlives_process = 1;
   reported.max_batch_keys = kMaxBatchKeys;
   reported.max_value_bytes = kMaxValueBytes;
@@ -228,45 +220,22 @@ void erase_many(Handle* handle, Item* items, size_t count, int64_t timeout_ms) {
   }
 }
 
-// The incarnation is a unique ID kept in the store itself, so it is lost whenever the store loses its objects.
-std::string current_incarnation(Handle& handle) {
-  if (handle.unreachable || !handle.incarnation_stale.exchange(false)) {
-    const std::lock_guard lock(handle.mutex);
-    return handle.incarnation;
-  }
-  std::array<char, 64> text{};
-  int64_t got = mooncake_store_get_into(handle.store, kIncarnationKey, text.data(), text.size());
-  if (got == kNotFound) {
-    const std::string fresh_id = std::to_string(std::chrono::system_clock::now().time_since_epoch().count());
-    std::copy(fresh_id.begin(), fresh_id.end(), text.begin());
-    // A put does not overwrite, so read the key again in case another client stored an ID first.
-    (void)mooncake_store_put_from(handle.store, kIncarnationKey, text.data(), fresh_id.size(), nullptr);
-    got = mooncake_store_get_into(handle.store, kIncarnationKey, text.data(), text.size());
-  }
-  const std::lock_guard lock(handle.mutex);
-  if (got > 0) {
-    handle.incarnation.assign(text.data(), static_cast<size_t>(got));
-  } else {
-    handle.incarnation_stale = true;
-  }
-  return handle.incarnation;
-}
-
-// The store is healthy if the master responds and the incarnation key exists or can be stored again.
+// The store is healthy if the master responds and the probe key exists or can be stored again.
 // mooncake_store_is_exist() returns 1 if the key exists, 0 if it is absent, and a negative error code otherwise.
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
-  const int code = mooncake_store_is_exist(handle->store, kIncarnationKey);
+  int code = mooncake_store_is_exist(handle->store, kProbeKey);
+  if (code == 0) {
+    std::array<char, 16> value{};
+    (void)mooncake_store_put_from(handle->store, kProbeKey, value.data(), value.size(), nullptr);
+    code = mooncake_store_is_exist(handle->store, kProbeKey);  // another client may have stored it first
+  }
   handle->unreachable = code < 0;
-  if (code <= 0) handle->incarnation_stale = true;
-  if (code >= 0 && !current_incarnation(*handle).empty() && !handle->incarnation_stale) return RAGFS_ENGINE_OK;
+  if (code > 0) return RAGFS_ENGINE_OK;
   last_failure = code < 0 ? "the master returned error " + std::to_string(code) : "the store has no writable segment";
   return code < 0 ? status_of(code) : static_cast<int32_t>(RAGFS_ENGINE_UNAVAILABLE);
 }
 
-void incarnation(Handle* handle, char* out, size_t out_size) {
-  copy_string(current_incarnation(*handle), out, out_size);
-}
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
 // The two null entries are the optional functions put_if_absent_tx and warning (ragfs_engine_v1.h).
@@ -283,7 +252,6 @@ constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     erase_many,
                                     nullptr,
                                     health,
-                                    incarnation,
                                     last_error,
                                     nullptr};
 

@@ -34,18 +34,17 @@ from mooncake_adapter import (  # noqa: E402
 
 WIRE_VERSION = 1
 MAGIC = 0x31454752
-# Indexes: 0 magic, 1 version, 2 op, 3 id, 4 incarnation, 5 timeout_ms, 6 count, 7 body_size, 8 status, 9 checksum.
+# Indexes: 0 magic, 1 version, 2 op, 3 id, 4 reserved, 5 timeout_ms, 6 count, 7 body_size, 8 status, 9 checksum.
 HEADER = struct.Struct("<IHHQQqIIiI")
 ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32  # offset, size, capacity, ttl_ms, flags, key_size
 ONE_ITEM = struct.Struct("<" + ITEM)
 RESULT = "iIiI"  # status, size, Mooncake's error code, reserved
 CHECKSUM = struct.Struct("<I")  # the header's last field; zero while the checksum is computed
-HELLO_REPLY = struct.Struct("<8IQ")  # the fields of HelloReply in plugins/host/wire.h
+HELLO_REPLY = struct.Struct("<6IQ")  # the fields of HelloReply in plugins/host/wire.h
 REPLY_BIT = 0x8000
 HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE = range(1, 11)
 MAX_PACKET = HEADER.size + (96 << 10)
 
-GOOD = {OK, MISS, TOO_SMALL}  # the statuses that show a working store
 WORKERS = 8
 MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
@@ -187,17 +186,15 @@ class Server:
     def reply(self, header: tuple, results: list[int], status: int = OK, message: str = "") -> None:
         count = len(results) // RESULT_FIELDS
         body = array_struct(RESULT, count).pack(*results) + message.encode()[:4096]
-        good = status == OK and GOOD.issuperset(results[::RESULT_FIELDS])
-        incarnation = self.store.incarnation() if good else 0  # querying a failing store would block
-        frame = make_frame(header[2], header[3], incarnation, count, status, body)
+        frame = make_frame(header[2], header[3], count, status, body)
         try:
             self.connection.send(frame)
         except OSError:
             self.ended.set()
 
 
-def make_frame(op: int, number: int, incarnation: int, count: int, status: int, body: bytes) -> bytearray:
-    fields = (MAGIC, WIRE_VERSION, op | REPLY_BIT, number, incarnation, 0, count, len(body), status, 0)
+def make_frame(op: int, number: int, count: int, status: int, body: bytes) -> bytearray:
+    fields = (MAGIC, WIRE_VERSION, op | REPLY_BIT, number, 0, 0, count, len(body), status, 0)
     frame = bytearray(HEADER.pack(*fields))
     frame += body
     CHECKSUM.pack_into(frame, HEADER.size - CHECKSUM.size, zlib.crc32(frame))
@@ -252,19 +249,19 @@ def main() -> int:
 
     def send_hello_reply(status: int, abilities: tuple, text: str) -> None:
         body = HELLO_REPLY.pack(*abilities) + text.encode()
-        connection.send(make_frame(HELLO, hello[0][3], 0, 0, status, body))
+        connection.send(make_frame(HELLO, hello[0][3], 0, status, body))
 
     try:
         store = Store(options, arena, len(memory))
     except (InvalidOptions, ValueError) as error:
-        send_hello_reply(INVALID, (0,) * 9, f"engine mooncake: {error}")
+        send_hello_reply(INVALID, (0,) * 7, f"engine mooncake: {error}")
         return 1
     except Unreachable as error:
-        send_hello_reply(UNAVAILABLE, (0,) * 9, f"engine mooncake: {error}")
+        send_hello_reply(UNAVAILABLE, (0,) * 7, f"engine mooncake: {error}")
         return 1
-    # wire_version, native_ttl, atomic_put, whole_values, may_resurrect, outlives_process, max_batch_keys, reserved,
-    # max_value_bytes. See ragfs_engine_v1_abilities in include/ragfs/ragfs_engine_v1.h.
-    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, int(store.may_resurrect), 1, 256, 0, 64 << 20),
+    # wire_version, native_ttl, atomic_put, whole_values, outlives_process, max_batch_keys, max_value_bytes.
+    # See ragfs_engine_v1_abilities in include/ragfs/ragfs_engine_v1.h.
+    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, 1, 256, 64 << 20),
                      f"mooncake\nMooncake client {store.version()}")
     server = Server(connection, arena, len(memory), store)
     signal.signal(signal.SIGTERM, lambda *_: server.ended.set())

@@ -73,15 +73,6 @@ void FailoverClient::start_failover() {
   }).detach();
 }
 
-std::string FailoverClient::incarnation() const {
-  const std::shared_ptr<KVClient> client = this->client();
-  std::string key;
-  const Status generated = client->GenerateKey("life", key);  // returns "life;<ID of the worker process>"
-  const std::lock_guard lock(mutex_);
-  if (generated.IsOk() && !key.empty()) last_incarnation_ = std::to_string(current_index_) + key;
-  return last_incarnation_;
-}
-
 void FailoverClient::shut_down() {
   std::shared_ptr<KVClient> client;
   const bool reachable = probe().IsOk();

@@ -6,7 +6,7 @@
 // destroyed on the failover thread instead, which bounds the number of threads.
 //
 // The object must be owned by a std::shared_ptr, because the failover thread keeps a reference to it.
-// probe(), incarnation() and shut_down() require that connect() has succeeded and shut_down() has not been called.
+// probe() and shut_down() require that connect() has succeeded and shut_down() has not been called.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -38,8 +38,6 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   datasystem::Status probe() const;
   // Tries each other worker once, on a background thread. Does nothing if a failover is already running.
   void start_failover();
-  // Changes when the client switches workers and when the worker restarts.
-  std::string incarnation() const;
   // Shuts the client down, in the background if its worker is unreachable.
   void shut_down();
 
@@ -54,7 +52,6 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   mutable std::mutex mutex_;  // guards the members below
   std::shared_ptr<datasystem::KVClient> client_;
   size_t current_index_ = 0;
-  mutable std::string last_incarnation_;  // returned by incarnation() if the SDK cannot report the worker's ID
 };
 
 }  // namespace ragfs::yuanrong

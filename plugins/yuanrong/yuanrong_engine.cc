@@ -253,9 +253,6 @@ int32_t health(Handle* handle, int64_t) {
   return status;
 }
 
-void incarnation(Handle* handle, char* out, size_t out_size) {
-  copy_string(handle->connection->incarnation(), out, out_size);
-}
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
 // There is at most one warning (number 0). It concerns the loaded SDK's version.
@@ -281,7 +278,6 @@ constexpr ragfs_engine_v1 kTable = {RAGFS_ENGINE_V1_VERSION,
                                     erase_many,
                                     put_if_absent_tx,
                                     health,
-                                    incarnation,
                                     last_error,
                                     warning};
 

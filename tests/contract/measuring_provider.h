@@ -74,7 +74,6 @@ class MeasuringProvider final : public CacheProvider {
     return inner_->erase_if(predicate, deadline);
   }
   Result<void> health(Deadline deadline) override { return inner_->health(deadline); }
-  std::string incarnation() const override { return inner_->incarnation(); }
   Result<void> close(Deadline deadline) override { return inner_->close(deadline); }
 
  private:

@@ -106,13 +106,10 @@ TEST_P(ProviderValues, BytesOutliveOverwriteAndErase) {
   EXPECT_TRUE(held.view() == std::string(10'000, 'a'));
 }
 
-TEST_P(ProviderValues, ReportsNameIncarnationAndMetrics) {
+TEST_P(ProviderValues, ReportsNameAndMetrics) {
   EXPECT_FALSE(provider().name().empty());
   EXPECT_EQ(kind(provider().health(test_deadline())), "ok");
-  const std::string incarnation = provider().incarnation();
-  EXPECT_FALSE(incarnation.empty());
   ASSERT_TRUE(put("file:a", "v"));
-  EXPECT_EQ(provider().incarnation(), incarnation) << "it changes only when data is lost";
   EXPECT_GE(capabilities().max_batch_keys, 1U);
   for (const ProviderMetric& metric : provider().metrics()) {
     EXPECT_EQ(metric.name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_"), std::string::npos) << metric.name;

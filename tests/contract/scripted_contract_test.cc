@@ -41,7 +41,6 @@ ProviderCase remote_engine_case() {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.zero_copy = false;
   capabilities.enumerates = false;
-  capabilities.may_resurrect = true;
   return scripted_case("remote_engine", capabilities);
 }
 ProviderCase no_capabilities_case() {

@@ -43,19 +43,13 @@ TEST(EngineHost, RestartsWithTheNewContentsOfASecretFile) {
   EXPECT_TRUE(healthy(*provider));
 }
 
-TEST(EngineHost, KilledHostRestartsWithNewIncarnation) {
+TEST(EngineHost, KilledHostRestarts) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();
-  std::atomic<int> changes{0};
-  provider->watch_incarnation([&] { ++changes; });
-  const std::string before = provider->incarnation();
-  EXPECT_NE(before, "");
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
   signal_host(*provider, SIGKILL);
   ASSERT_TRUE(eventually([&] { return metric(*provider, "host_starts_total") == 2; }));
   ASSERT_TRUE(healthy(*provider));
-  EXPECT_NE(provider->incarnation(), before);
-  EXPECT_GE(changes, 1);
   EXPECT_FALSE(provider->get(CacheKey("file:a"), soon()).value().has_value())
       << "the values must be lost with the host";
   EXPECT_EQ(metric(*provider, "host_exits_total"), 1);
@@ -122,11 +116,8 @@ TEST(EngineHost, ConnectsWhenEngineBecomesAvailable) {
   ASSERT_FALSE(got);
   EXPECT_EQ(got.error().code, ErrorCode::unavailable) << "must fail without waiting for the deadline";
   EXPECT_EQ(provider->capabilities().atomic_put, 0U) << "the capabilities are still unknown";
-  std::atomic<int> changes{0};
-  provider->watch_incarnation([&] { ++changes; });
   example.restore_plugin();
   ASSERT_TRUE(healthy(*provider));
-  EXPECT_GE(changes, 1);
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {.ttl_ms = 600'000}, soon()));
   EXPECT_EQ(provider->get(CacheKey("file:a"), soon()).value().value().str(), "v");
 }
@@ -182,7 +173,7 @@ TEST(EngineHost, RejectsEngineWithTinyValueLimit) {
 import socket, struct, zlib
 s = socket.socket(fileno=3)
 s.recv(99999)
-body = struct.pack("<8IQ", 1, 0, 0, 1, 0, 0, 64, 0, 100) + b"small\nsmall 1.0"
+body = struct.pack("<6IQ", 1, 0, 0, 1, 0, 64, 100) + b"small\nsmall 1.0"
 def header(checksum):
     return struct.pack("<IHHQQqIIiI", 0x31454752, 1, 1 | 0x8000, 0, 0, 0, 0, len(body), 0, checksum)
 s.send(header(zlib.crc32(header(0) + body)) + body)
@@ -337,9 +328,8 @@ TEST(EngineHost, QueuedGetsAreBatched) {
   constexpr int kGets = 60;
   EngineConfig config = ExampleEngine().config(false);
   config.command = {built("ragfs-engine-host"), built("libragfs_engine_slow.so")};
-  engine::EngineIncarnation incarnation("slow");
   engine::EngineStats stats;
-  engine::HostChannel channel(config, incarnation, stats);
+  engine::HostChannel channel(config, stats);
   ASSERT_TRUE(channel.wait_for_start(soon()));
   std::atomic<uint64_t> largest_batch{0};
   {
@@ -359,22 +349,6 @@ TEST(EngineHost, QueuedGetsAreBatched) {
     }
   }
   EXPECT_GE(largest_batch, 10U) << "the gets were not batched";
-}
-
-TEST(EngineHost, TheFirstSuccessAfterAFailureReportsTheNewIncarnation) {
-  for (const bool in_process : {false, true}) {
-    EngineConfig config = ExampleEngine().config(in_process);
-    config.plugin = built("libragfs_engine_slow.so");
-    config.command = {built("ragfs-engine-host"), config.plugin};
-    config.options.clear();
-    const auto provider = EngineProvider::create(config).value();
-    ASSERT_FALSE(provider->erase(CacheKey("file:a"), soon()));
-    const std::string before = provider->incarnation();
-    const double changes_before = metric(*provider, "incarnations_total");
-    ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
-    EXPECT_NE(provider->incarnation(), before) << "in_process: " << in_process;
-    EXPECT_GT(metric(*provider, "incarnations_total"), changes_before) << "in_process: " << in_process;
-  }
 }
 
 TEST(EngineHost, ForwardsPluginWarnings) {

@@ -109,8 +109,7 @@ TEST(MooncakeMapping, HostRejectsMockUbAndAcceptsUbshmem) {
 
 TEST(MooncakeMapping, WarnsAboutOtherVersions) {
   const auto warnings = [](const std::string& version) {
-    return eval_in_host("*host.Store.warnings(types.SimpleNamespace(version=lambda: '" + version +
-                        "', may_resurrect=False))");
+    return eval_in_host("*host.Store.warnings(types.SimpleNamespace(version=lambda: '" + version + "'))");
   };
   EXPECT_EQ(warnings("0.3.13.post1"), "");
   EXPECT_EQ(warnings("0.4.0"), "Mooncake's client is 0.4.0; only 0.3.13 has been tested");

@@ -122,9 +122,8 @@ void expect_late_connection(const std::string& provider, const std::string& sect
 }
 
 void expect_long_keys(const engine::EngineConfig& config) {
-  engine::EngineIncarnation incarnation(config.name);
   engine::EngineStats stats;
-  engine::HostChannel channel(config, incarnation, stats);
+  engine::HostChannel channel(config, stats);
   ASSERT_TRUE(channel.wait_for_start(soon()));
   ASSERT_TRUE(eventually([&] { return channel.health(Deadline::in_ms(1'000)).has_value(); }));
   const std::string stem(254, 'k');

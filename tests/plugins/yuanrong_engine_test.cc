@@ -120,11 +120,9 @@ TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead) {
 
   first.start();
   const auto later = open(config);
-  const std::string before = later->incarnation();
   first.kill();
   EXPECT_TRUE(eventually([&] { return later->health(Deadline::in_ms(1'000)).has_value(); }));
   EXPECT_TRUE(later->put(CacheKey("file:b"), {"", "w"}, {}, soon()));
-  EXPECT_NE(later->incarnation(), before) << "a failover must change the incarnation";
 }
 
 // C08: the client chose shared memory although it was inaccessible, and most gets timed out.

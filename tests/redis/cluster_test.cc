@@ -60,15 +60,13 @@ TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts) {
 }
 
 // Many threads share one connection per node while slots migrate (cases F05 and F08 in docs/cases.md).
-TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrorsAndKeepsTheIncarnation) {
+TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = 1;
-  config.connect_timeout_ms = 60'000;  // a slot counts as taken over if its old owner is slow to confirm the move
   const auto provider = provider_for(config);
   constexpr int kKeys = 40;
   for (int i = 0; i < kKeys; ++i) ASSERT_TRUE(put(*provider, i));
-  const std::string before = provider->incarnation();
   std::atomic<bool> stop = false;
   std::atomic<int> wrong = 0;
   std::atomic<int> errors = 0;
@@ -93,8 +91,6 @@ TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrorsAndKeepsTheIncarnation) {
   EXPECT_EQ(wrong, 0);
   EXPECT_EQ(errors, 0);
   EXPECT_GT(provider->stats().read(redis::Event::redirects_followed), 0u);
-  EXPECT_EQ(provider->stats().read(redis::Event::slot_takeovers), 0u);
-  EXPECT_EQ(provider->incarnation(), before);
 }
 
 class CaseF08 : public ::testing::TestWithParam<int> {};
@@ -129,7 +125,6 @@ TEST(RedisCluster, FollowsAskDuringAMigration) {
   ClusterGroup group(false, 3);
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
   const int slot = slot_of(1);
   const size_t from = group.owner(slot);
   const size_t to = (from + 1) % 3;
@@ -142,7 +137,6 @@ TEST(RedisCluster, FollowsAskDuringAMigration) {
   const std::vector<CacheKey> keys = {key_of(1), key_of(2)};
   for (const auto& absent : provider->get_many(keys, soon())) EXPECT_EQ(describe(absent), "(absent)");
   EXPECT_GE(provider->stats().read(redis::ReplyError::ask), 4U);
-  EXPECT_EQ(provider->incarnation(), before);
 }
 
 // During a migration only one of the transaction's keys exists on the old node, which replies TRYAGAIN.
@@ -187,25 +181,12 @@ TEST(RedisCluster, ReadsTheSlotMapFromAnyReachableSeed) {
   }));
 }
 
-TEST(RedisCluster, FailoverChangesTheIncarnationBeforeTheFirstReply) {
+TEST(RedisCluster, FindsTheNewOwnerAfterAFailover) {
   ClusterGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
-  std::atomic<bool> notified = false;
-  provider->watch_incarnation([&] { notified = true; });
   group.node(group.owner(slot_of(1))).pause();
-  EXPECT_TRUE(eventually([&] {
-    const auto got = provider->get(key_of(1), Deadline::in_ms(100));
-    if (!got) return false;
-    EXPECT_TRUE(notified);
-    return true;
-  }));
-  EXPECT_NE(provider->incarnation(), before);
-  EXPECT_GE(
-      provider->stats().read(redis::Event::slot_takeovers) + provider->stats().read(redis::Event::identity_changes),
-      1u);
-  provider->watch_incarnation({});
+  EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), Deadline::in_ms(100)).has_value(); }));
 }
 
 }  // namespace

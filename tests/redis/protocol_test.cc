@@ -38,7 +38,6 @@ void expect_basic_commands_work(const RedisServer& server, redis::Credentials cr
   EXPECT_EQ(describe(got[0]), value_of(1));
   EXPECT_EQ(describe(got[1]), "(absent)");
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
-  EXPECT_NE(provider->incarnation(), "");
 }
 
 TEST(RedisProtocol, WorksWithRedis) { expect_basic_commands_work(RedisServer()); }

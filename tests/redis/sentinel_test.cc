@@ -28,30 +28,21 @@ TEST(RedisSentinel, FindsThePrimaryAndReportsAnUnknownName) {
 }
 
 // The promoted replica may have missed the last delete, so the deleted key can reappear.
-TEST(CaseF13, FailoverToALaggingReplicaChangesTheIncarnation) {
+TEST(CaseF13, FailoverToALaggingReplicaChangesTheIdentity) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
   ASSERT_TRUE(group.replica().wait_for({"EXISTS", "t:" + std::string(key_of(1).text())}, "1"));
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   group.replica().cli({"DEBUG", "SLEEP", "0"});
   group.replica().pause();  // replication is blocked
   ASSERT_TRUE(provider->erase(key_of(1), soon()));
   group.primary().pause();
   group.replica().resume();
   group.enable_failover();
-  std::atomic<bool> notified = false;
-  provider->watch_incarnation([&] { notified = true; });
-  EXPECT_TRUE(eventually([&] {
-    const auto got = provider->get(key_of(1), Deadline::in_ms(200));
-    if (!got) return false;
-    // The listener must run before any caller receives a reply from the new primary.
-    EXPECT_TRUE(notified);
-    return true;
-  }));
-  EXPECT_NE(provider->incarnation(), before);
+  EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), Deadline::in_ms(200)).has_value(); }));
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
   EXPECT_EQ(group.primary_port(), std::to_string(group.replica().port()));
-  provider->watch_incarnation({});
 }
 
 // In a manual failover, the old primary stays up and becomes a replica.
@@ -59,12 +50,12 @@ TEST(RedisSentinel, SwitchesAwayFromADemotedPrimary) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   ASSERT_EQ(group.sentinel(0).cli({"SENTINEL", "FAILOVER", SentinelGroup::kName}), "OK");
   ASSERT_TRUE(group.primary().wait_for({"ROLE"}, "slave"));
   EXPECT_TRUE(eventually([&] { return put(*provider, 2, Deadline::in_ms(500)).has_value(); }));
   EXPECT_EQ(group.replica().cli({"EXISTS", "t:" + std::string(key_of(2).text())}), "1");
-  EXPECT_NE(provider->incarnation(), before);
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
 TEST(CaseF04, RecoversWhenThePrimaryIsKilledAndRestarted) {

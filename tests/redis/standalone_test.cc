@@ -134,11 +134,9 @@ TEST(CaseF17, ConnectsWhenRedisStartsLater) {
   ASSERT_FALSE(down);
   EXPECT_EQ(down.error().code, ErrorCode::unavailable);
   EXPECT_NE(down.error().message.find(config.endpoints[0].text()), std::string::npos) << down.error().message;
-  EXPECT_EQ(provider->incarnation(), "");
   server->start();
   EXPECT_TRUE(eventually([&] { return provider->health(soon()).has_value(); }));
   EXPECT_TRUE(put(*provider, 1));
-  EXPECT_NE(provider->incarnation(), "");
 }
 
 TEST(CaseF07, CallsToAPausedServerTimeOutAtTheirDeadline) {
@@ -160,38 +158,29 @@ TEST(CaseF07, CallsToAPausedServerTimeOutAtTheirDeadline) {
   EXPECT_TRUE(eventually([&] { return describe(provider->get(key_of(1), soon())) == value_of(1); }));
 }
 
-TEST(RedisIncarnation, ChangesBeforeTheFirstReplyOfARestartedServer) {
+TEST(RedisIdentity, ChangesBeforeTheFirstReplyOfARestartedServer) {
   RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
-  std::atomic<int> notified{0};
-  provider->watch_incarnation([&] { ++notified; });
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.kill();
   server.start();
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
-  EXPECT_EQ(notified, 1);
-  EXPECT_NE(provider->incarnation(), before);
-  provider->watch_incarnation({});
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
-TEST(RedisIncarnation, IsUnchangedAfterReconnectingToTheSameServer) {
+TEST(RedisIdentity, IsUnchangedAfterReconnectingToTheSameServer) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
-  std::atomic<int> returned{0};
-  provider->watch_reconnect([&] { ++returned; });
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.cli({"CLIENT", "KILL", "TYPE", "normal"});
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
-  EXPECT_EQ(provider->incarnation(), before);
-  EXPECT_TRUE(eventually([&] { return returned > 0; }))
-      << "the cache needs this notification to check for other writers";
-  provider->watch_reconnect({});
+  EXPECT_EQ(provider->stats().read(redis::Event::identity_changes), before);
   EXPECT_GE(provider->stats().read(redis::Event::connects), 2u);
 }
 
-TEST(RedisIncarnation, ChangesAfterDemotionAndPromotion) {
+TEST(RedisIdentity, ChangesAfterDemotionAndPromotion) {
   const RedisServer server;
   const RedisServer other;
   RedisConfig config = config_for(server.endpoint());
@@ -205,10 +194,10 @@ TEST(RedisIncarnation, ChangesAfterDemotionAndPromotion) {
   const auto got = provider->get(key_of(1), soon());
   ASSERT_FALSE(got);
   EXPECT_NE(got.error().message.find("replica"), std::string::npos) << got.error().message;
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.cli({"REPLICAOF", "NO", "ONE"});
   EXPECT_TRUE(eventually([&] { return put(*provider, 2).has_value(); }));
-  EXPECT_NE(provider->incarnation(), before);
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
 // Two servers are configured and the first becomes a replica. READONLY must make the provider switch to the second.
@@ -220,7 +209,7 @@ TEST(RedisStandalone, SwitchesEndpointAfterReadonly) {
   config.verify_interval_ms = 60'000;  // so that READONLY, not the identity check, detects the change
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.cli({"REPLICAOF", "127.0.0.1", std::to_string(other.port())});
   const auto rejected = put(*provider, 2);
   ASSERT_FALSE(rejected);
@@ -228,7 +217,7 @@ TEST(RedisStandalone, SwitchesEndpointAfterReadonly) {
   EXPECT_EQ(provider->stats().read(redis::ReplyError::read_only), 1U);
   EXPECT_TRUE(put(*provider, 2));
   EXPECT_EQ(other.cli({"EXISTS", "t:" + std::string(key_of(2).text())}), "1");
-  EXPECT_NE(provider->incarnation(), before);
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
 TEST(CaseF16, LoginErrorsSuggestAFix) {
@@ -257,25 +246,25 @@ TEST(RedisAcl, TheDocumentedPermissionsAreSufficient) {
   EXPECT_TRUE(put(*provider, 1));
   EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.cli({"CLIENT", "KILL", "USER", "cache"});
   EXPECT_TRUE(eventually([&] { return put(*provider, 1).has_value(); }));
-  EXPECT_EQ(provider->incarnation(), before);
+  EXPECT_EQ(provider->stats().read(redis::Event::identity_changes), before);
 }
 
 class RedisAclDenials : public ::testing::TestWithParam<const char*> {};
 
-TEST_P(RedisAclDenials, ReconnectChangesTheIncarnationWithoutInfoOrRole) {
+TEST_P(RedisAclDenials, ReconnectChangesTheIdentityWithoutInfoOrRole) {
   const RedisServer server;
   server.cli({"ACL", "SETUSER", "cache", "on", ">pw", "~t:*", "+get", "+set", "+del", "+ping", GetParam()});
   RedisConfig config = config_for(server.endpoint());
   config.credentials = {"cache", "pw"};
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
-  const std::string before = provider->incarnation();
+  const uint64_t before = provider->stats().read(redis::Event::identity_changes);
   server.cli({"CLIENT", "KILL", "USER", "cache"});
   EXPECT_TRUE(eventually([&] { return put(*provider, 1).has_value(); }));
-  EXPECT_NE(provider->incarnation(), before);
+  EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
 INSTANTIATE_TEST_SUITE_P(Allowed, RedisAclDenials, ::testing::Values("+ping", "+info", "+role"));
@@ -305,7 +294,6 @@ TEST(RedisReplica, ReadsFromAReplicaWhenConfigured) {
   config.wait_replicas = 1;
   config.wait_timeout_ms = 10'000;
   const auto provider = provider_for(config);
-  EXPECT_TRUE(provider->capabilities().may_resurrect);
   ASSERT_TRUE(put(*provider, 1));
   EXPECT_TRUE(eventually([&] {
     return describe(provider->get(key_of(1), soon())) == value_of(1) &&

@@ -46,8 +46,7 @@ SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host) 
 
 }  // namespace
 
-ClusterRouter::ClusterRouter(ClientContext& context, Incarnation& incarnation)
-    : context_(context), incarnation_(incarnation) {}
+ClusterRouter::ClusterRouter(ClientContext& context) : context_(context) {}
 
 ClusterRouter::~ClusterRouter() { close(); }
 
@@ -55,7 +54,7 @@ std::shared_ptr<NodePool> ClusterRouter::pool_locked(const std::string& address)
   std::shared_ptr<NodePool>& pool = pools_[address];
   if (pool == nullptr) {
     const Endpoint endpoint = endpoint_at(address, context_.config.endpoints.front().tls);
-    pool = std::make_shared<NodePool>(context_, incarnation_, address, ServerRole::primary,
+    pool = std::make_shared<NodePool>(context_, address, ServerRole::primary,
                                       [endpoint](Deadline) { return std::vector<Endpoint>{endpoint}; });
   }
   return pool;
@@ -85,20 +84,12 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline d
   return fail(ErrorCode::unavailable, fmt::format("redis cluster: no node owns slot {}", slot));
 }
 
-Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, const Redirect& to, bool moved,
-                                                            Deadline deadline) {
+Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, const Redirect& to, bool moved) {
   const std::string host = to.host.empty() ? endpoint_at(from.name(), false).host : to.host;
   const std::string target = node_address(host, to.port);
   if (!moved) {  // ASK redirects one command during a migration; the slot keeps its owner
     MutexLock lock(mutex_);
     return pool_locked(target);
-  }
-  // MOVED proves a migration only if the sender is still the same primary. A demoted node also sends it after a
-  // failover.
-  const bool migrated = from.verify(deadline);
-  if (!migrated) {
-    context_.stats.add(Event::slot_takeovers);
-    incarnation_.force_change();
   }
   MutexLock lock(mutex_);
   if (closed_) return closed_error();
@@ -147,21 +138,7 @@ Deadline ClusterRouter::query_deadline() const {
 void ClusterRouter::refresh() {
   Result<SlotOwners> owners = read_map();
   context_.stats.add(owners ? Event::topology_refreshes : Event::topology_failures);
-  if (owners) {
-    SlotOwners before;
-    {
-      MutexLock lock(mutex_);
-      before = owners_;
-    }
-    if (before.empty()) {
-      connect_to_all(*owners);
-    } else if (!all_changes_are_migrations(before, *owners)) {
-      context_.stats.add(Event::slot_takeovers);
-      incarnation_.force_change();
-    }
-    publish(*std::move(owners));
-    return;
-  }
+  if (owners) return publish(*std::move(owners));
   MutexLock lock(mutex_);
   refreshing_ = false;
   stale_ = true;
@@ -200,45 +177,6 @@ Result<SlotOwners> ClusterRouter::read_map() {
     last_error = {ErrorCode::unavailable, fmt::format("redis {}: the cluster has no assigned slots", seed.text())};
   }
   return std::unexpected(std::move(last_error));
-}
-
-bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const SlotOwners& after) {
-  std::map<std::string, std::vector<size_t>> lost;  // by old owner
-  for (size_t slot = 0; slot < kSlots; ++slot) {
-    if (!before[slot].empty() && before[slot] != after[slot]) lost[before[slot]].push_back(slot);
-  }
-  for (const auto& [address, slots] : lost) {
-    std::shared_ptr<NodePool> old_owner;
-    {
-      MutexLock lock(mutex_);
-      old_owner = pool_locked(address);
-    }
-    const Deadline deadline = query_deadline();
-    auto replies = old_owner->run(encode_command({"CLUSTER", "SLOTS"}), 1, deadline, /*repeatable=*/true);
-    if (!replies || !old_owner->verify(deadline)) return false;
-    const SlotOwners old_owner_map = parse_slots(replies->front(), endpoint_at(address, /*tls=*/false).host);
-    if (old_owner_map.empty()) return false;
-    for (const size_t slot : slots) {
-      if (old_owner_map[slot] == address) return false;
-    }
-  }
-  return true;
-}
-
-// A first connection to a node changes the incarnation, which invalidates the cache. Connecting to every node before
-// the first map is used makes all these changes happen at the start.
-void ClusterRouter::connect_to_all(const SlotOwners& owners) {
-  for (const std::string& address : std::set<std::string>(owners.begin(), owners.end())) {
-    if (address.empty()) continue;
-    std::shared_ptr<NodePool> pool;
-    {
-      MutexLock lock(mutex_);
-      if (closed_) return;
-      pool = pool_locked(address);
-    }
-    // A failure is harmless: the incarnation then changes later, when the first connection to this node succeeds.
-    (void)pool->run(encode_command({"PING"}), 1, Deadline::in_ms(context_.config.connect_timeout_ms), true);
-  }
 }
 
 void ClusterRouter::publish(SlotOwners owners) {
@@ -290,9 +228,9 @@ void ClusterRouter::close() {
   if (refresher.joinable()) refresher.join();
 }
 
-std::unique_ptr<Router> make_router(ClientContext& context, Incarnation& incarnation) {
-  if (context.config.mode == Mode::cluster) return std::make_unique<ClusterRouter>(context, incarnation);
-  return std::make_unique<SingleRouter>(context, incarnation);
+std::unique_ptr<Router> make_router(ClientContext& context) {
+  if (context.config.mode == Mode::cluster) return std::make_unique<ClusterRouter>(context);
+  return std::make_unique<SingleRouter>(context);
 }
 
 }  // namespace ragfs::redis

@@ -2,11 +2,6 @@
 //
 // A background thread reads the map from any reachable node, on a dedicated connection and at most every 100 ms.
 // Callers keep using the current map meanwhile.
-//
-// A slot that changes owner was either migrated or taken over. It counts as migrated if the old owner is still a
-// primary with the same identity (process, role and replication ID) and confirms the move, by MOVED or in its own slot
-// map. A migration preserves the data. A takeover, as in a failover, may lose acknowledged writes, so the Incarnation
-// changes before the new map is used.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,15 +21,14 @@ using SlotOwners = std::vector<std::string>;
 
 class ClusterRouter final : public Router {
  public:
-  // Both arguments must outlive the router.
-  ClusterRouter(ClientContext& context, Incarnation& incarnation);
+  // `context` must outlive the router.
+  explicit ClusterRouter(ClientContext& context);
   ~ClusterRouter() override;
 
   bool clustered() const override { return true; }
   Result<std::shared_ptr<NodePool>> owner(uint16_t slot, Deadline deadline) override;
   std::shared_ptr<NodePool> replica() override { return nullptr; }
-  Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
-                                               Deadline deadline) override;
+  Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved) override;
   void suspect_topology_change(NodePool& pool) override;
   Result<std::vector<std::shared_ptr<NodePool>>> primaries(Deadline deadline) override;
   void close() override;
@@ -45,19 +39,14 @@ class ClusterRouter final : public Router {
   void refresh_if_due_locked() RAGFS_REQUIRES(mutex_);
   std::shared_ptr<NodePool> pool_locked(const std::string& address) RAGFS_REQUIRES(mutex_);
   Deadline query_deadline() const;
-  // Runs on the background thread: reads a new map, checks it for takeovers and publishes it.
+  // Runs on the background thread: reads a new map and publishes it.
   void refresh();
   Result<SlotOwners> read_map();
-  // Returns true if every slot with a new owner was migrated rather than taken over.
-  bool all_changes_are_migrations(const SlotOwners& before, const SlotOwners& after);
-  // Runs before the first map is published, because the first connection to each node changes the Incarnation.
-  void connect_to_all(const SlotOwners& owners);
   void publish(SlotOwners owners);
   // Destroys the pools in retired_ that no caller uses. This can block, so it runs on the background thread.
   void destroy_retired_pools();
 
   ClientContext& context_;
-  Incarnation& incarnation_;
   Mutex mutex_;
   CondVar refreshed_;
   SlotOwners owners_ RAGFS_GUARDED_BY(mutex_);
@@ -73,7 +62,7 @@ class ClusterRouter final : public Router {
   Error error_ RAGFS_GUARDED_BY(mutex_);
 };
 
-// Creates the router for the configured mode. Both arguments must outlive it.
-std::unique_ptr<Router> make_router(ClientContext& context, Incarnation& incarnation);
+// Creates the router for the configured mode. `context` must outlive it.
+std::unique_ptr<Router> make_router(ClientContext& context);
 
 }  // namespace ragfs::redis

@@ -24,7 +24,7 @@ struct ClientContext {
   std::shared_ptr<const TlsContext> tls;  // nullptr if no endpoint uses TLS
   RedisStats stats;
   // Whether the latest connection to a primary reached a proxy, which hides restarts and failovers of the server.
-  // See ServerIdentity::is_proxy and CacheProvider::is_behind_proxy().
+  // See ServerIdentity::is_proxy.
   std::atomic<bool> behind_proxy{false};
 };
 

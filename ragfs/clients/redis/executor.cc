@@ -76,7 +76,7 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
     const auto to = parse_redirect(error->text.view());
     if (!to) return std::unexpected(handle_error_reply(**pool, *error));
     context_.stats.add(Event::redirects_followed);
-    pool = router_.redirected(**pool, *to, kind == ReplyError::moved, deadline);
+    pool = router_.redirected(**pool, *to, kind == ReplyError::moved);
     if (!pool) return std::unexpected(pool.error());
     if (kind == ReplyError::ask) with_asking = encode_command({"ASKING"}).append(keyed.commands);
   }

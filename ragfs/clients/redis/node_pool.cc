@@ -21,8 +21,8 @@ constexpr int kMaxAttempts = 3;
 
 }  // namespace
 
-NodePool::NodePool(ClientContext& context, Incarnation& incarnation, std::string name, ServerRole role, Locate locate)
-    : context_(context), incarnation_(incarnation), name_(std::move(name)), role_(role), locate_(std::move(locate)) {}
+NodePool::NodePool(ClientContext& context, std::string name, ServerRole role, Locate locate)
+    : context_(context), name_(std::move(name)), role_(role), locate_(std::move(locate)) {}
 
 NodePool::~NodePool() { close(); }
 
@@ -75,7 +75,7 @@ Result<void> NodePool::run_with_identity_check(Connection& connection, Request& 
   const ServerIdentity current = parse_identity(combined.replies);
   context_.stats.record_server_counts(current.run_id, current.evicted_keys, current.expired_keys);
   if (current.text() != connection.identity.text()) {
-    // The replies are discarded. open_one() reports the new identity to the Incarnation on the next connection.
+    // The replies are discarded, because the server may no longer be the primary.
     drop_connections("the server's identity changed");
     return fail(ErrorCode::unavailable,
                 fmt::format("redis {}: the server's role or identity changed", connection.pipeline.server()));
@@ -85,15 +85,7 @@ Result<void> NodePool::run_with_identity_check(Connection& connection, Request& 
   return {};
 }
 
-bool NodePool::verify(Deadline deadline) {
-  auto connection = acquire(deadline);
-  if (!connection || !(*connection)->identity.known) return false;
-  Request empty_request({}, 0, deadline);
-  return run_with_identity_check(**connection, empty_request).has_value();
-}
-
 size_t NodePool::max_connections_locked() const {
-  // If the server's identity is unknown, each new connection invalidates the cache, so only one is opened.
   return unidentified_ ? 1 : static_cast<size_t>(context_.config.pool_size);
 }
 
@@ -159,30 +151,20 @@ void NodePool::open_one() {
     return closed_;
   });
   Result<std::shared_ptr<Connection>> opened = open_any(Deadline::in_ms(context_.config.connect_timeout_ms));
-  bool reconnected = false;
   if (opened) {
     context_.stats.add(Event::connects);
     const std::string identity = (*opened)->identity.known ? (*opened)->identity.text() : "";
-    {
-      MutexLock lock(mutex_);
-      const bool same_server = !identity.empty() && identity == identity_;
-      reconnected = same_server && connections_.empty();
-      if (!same_server) close_connections_locked(fmt::format("redis {}: the server was replaced", name_));
-      identity_ = identity;
-      unidentified_ = identity.empty();
+    if (role_ == ServerRole::primary) context_.behind_proxy.store((*opened)->identity.is_proxy);
+    MutexLock lock(mutex_);
+    if (identity.empty() || identity != identity_) {
+      close_connections_locked(fmt::format("redis {}: the server was replaced", name_));
+      if (role_ == ServerRole::primary) context_.stats.add(Event::identity_changes);
     }
-    // The cache must see the new incarnation before any reply of a new server. No request can run at this point: the
-    // connections to a replaced server are closed, and the new one is not yet in the pool.
-    if (role_ == ServerRole::primary) {
-      if (incarnation_.observe(name_, (*opened)->identity)) context_.stats.add(Event::identity_changes);
-      context_.behind_proxy.store((*opened)->identity.is_proxy);
-    }
+    identity_ = identity;
+    unidentified_ = identity.empty();
   } else {
     context_.stats.add(Event::connect_failures);
   }
-  // All connections had been lost, but the server is the same, so the incarnation does not change. Another process may
-  // have written to the server during the outage. The notification makes the cache check its epoch pointer at once.
-  if (reconnected && role_ == ServerRole::primary) incarnation_.reconnected();
   MutexLock lock(mutex_);
   opening_ = false;
   if (opened && !closed_) {

@@ -5,8 +5,8 @@
 // the attempt continues for later callers.
 //
 // The server behind a pool can change, for example in a failover. If a new connection reports a different identity
-// (process, role or replication ID), the pool closes the old connections and updates the Incarnation before it uses the
-// new one. Active connections repeat the check every verify_interval_ms, pipelined with a regular request.
+// (process, role or replication ID), the pool closes the old connections before it uses the new one.
+// Active connections repeat the check every verify_interval_ms, pipelined with a regular request.
 // Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
@@ -18,7 +18,6 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/connection.h"
-#include "ragfs/clients/redis/incarnation.h"
 
 namespace ragfs::redis {
 
@@ -30,9 +29,8 @@ class NodePool {
   // timeout.
   using Locate = std::function<Result<std::vector<Endpoint>>(Deadline)>;
 
-  // `name` identifies the logical server in messages and in `incarnation`, which only pools of primaries update.
-  // `context` and `incarnation` must outlive the pool.
-  NodePool(ClientContext& context, Incarnation& incarnation, std::string name, ServerRole role, Locate locate);
+  // `name` identifies the logical server in messages. `context` must outlive the pool.
+  NodePool(ClientContext& context, std::string name, ServerRole role, Locate locate);
   ~NodePool();
   NodePool(const NodePool&) = delete;
   NodePool& operator=(const NodePool&) = delete;
@@ -42,12 +40,10 @@ class NodePool {
   // Errors: timeout, unavailable, invalid_data, would_block (the connection has too many pending requests).
   Result<std::vector<RespValue>> run(std::string_view commands, size_t reply_count, Deadline deadline, bool repeatable);
 
-  // Sends one command on a temporary connection, so that losing it affects neither other requests nor the Incarnation.
+  // Sends one command on a temporary connection, so that losing it affects no other request.
   // Returns the reply, which may be an error reply. Errors: timeout, unavailable, invalid_data.
   Result<RespValue> run_isolated(std::string_view command, Deadline deadline);
 
-  // Runs an identity check. Returns true if the server replies and its identity, including its role, is unchanged.
-  bool verify(Deadline deadline);
   // Closes all connections. The next request locates the server again.
   void drop_connections(const std::string& reason);
   // Closes the pool permanently. Later requests fail.
@@ -59,7 +55,7 @@ class NodePool {
  private:
   Result<std::shared_ptr<Connection>> acquire(Deadline deadline);
   std::shared_ptr<Connection> pick_locked() RAGFS_REQUIRES(mutex_);
-  // pool_size, or 1 if the server does not report its identity: each new connection then invalidates the cache.
+  // pool_size, or 1 if the server does not report its identity: each new connection then closes the others.
   size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);
   void start_opening_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
@@ -69,7 +65,6 @@ class NodePool {
   Result<void> run_with_identity_check(Connection& connection, Request& request);
 
   ClientContext& context_;
-  Incarnation& incarnation_;
   const std::string name_;
   const ServerRole role_;
   const Locate locate_;

@@ -32,11 +32,10 @@ Result<std::unique_ptr<RedisClient>> RedisClient::create(RedisConfig config) {
 struct RedisClient::Session {
   Session(RedisConfig config, std::shared_ptr<const TlsContext> tls)
       : context{.config = std::move(config), .tls = std::move(tls), .stats = {}},
-        router(make_router(context, incarnation)),
+        router(make_router(context)),
         executor(context, *router) {}
 
   ClientContext context;
-  Incarnation incarnation;  // the router requires and updates it; RedisClient does not read it
   std::unique_ptr<Router> router;
   Executor executor;
 };

@@ -37,7 +37,6 @@ enum class Event : uint8_t {
   redirects_followed,
   topology_refreshes,
   topology_failures,
-  slot_takeovers,    // slot ownership changes without an orderly migration
   identity_changes,  // connections that reported a new server identity
   replica_reads,
 };
@@ -45,8 +44,8 @@ inline constexpr size_t kEventCount = static_cast<size_t>(Event::replica_reads) 
 inline constexpr std::array<std::string_view, kEventCount> kEventNames = {
     "connects_total",           "connect_failures_total",   "connections_lost_total",  "connections_idle_closed_total",
     "pool_waits_total",         "pool_wait_ns_total",       "retries_total",           "mismatched_replies_total",
-    "redirects_followed_total", "topology_refreshes_total", "topology_failures_total", "slot_takeovers_total",
-    "identity_changes_total",   "replica_reads_total"};
+    "redirects_followed_total", "topology_refreshes_total", "topology_failures_total", "identity_changes_total",
+    "replica_reads_total"};
 
 class RedisStats {
  public:

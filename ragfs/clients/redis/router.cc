@@ -30,19 +30,19 @@ std::string_view sentinel_field(const RespValue& fields, std::string_view name) 
 
 }  // namespace
 
-SingleRouter::SingleRouter(ClientContext& context, Incarnation& incarnation)
+SingleRouter::SingleRouter(ClientContext& context)
     : context_(context),
-      primary_(std::make_shared<NodePool>(context, incarnation, primary_name(context.config), ServerRole::primary,
+      primary_(std::make_shared<NodePool>(context, primary_name(context.config), ServerRole::primary,
                                           [this](Deadline deadline) { return locate_primary(deadline); })),
       replica_(context.config.read_from_replica
-                   ? std::make_shared<NodePool>(context, incarnation, "replica of " + primary_name(context.config),
+                   ? std::make_shared<NodePool>(context, "replica of " + primary_name(context.config),
                                                 ServerRole::replica,
                                                 [this](Deadline deadline) { return locate_replicas(deadline); })
                    : nullptr) {}
 
 Result<std::shared_ptr<NodePool>> SingleRouter::owner(uint16_t, Deadline) { return primary_; }
 
-Result<std::shared_ptr<NodePool>> SingleRouter::redirected(NodePool& from, const Redirect&, bool, Deadline) {
+Result<std::shared_ptr<NodePool>> SingleRouter::redirected(NodePool& from, const Redirect&, bool) {
   return fail(ErrorCode::unavailable,
               fmt::format("redis {} is a node of a cluster: set redis.mode to cluster", from.name()));
 }

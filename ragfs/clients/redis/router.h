@@ -24,8 +24,7 @@ class Router {
   // Returns the pool for replica reads, or nullptr if reads go to the primaries.
   virtual std::shared_ptr<NodePool> replica() = 0;
   // Handles a MOVED (`moved` is true) or ASK reply from `from`, and returns the target's pool. Errors: unavailable.
-  virtual Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
-                                                       Deadline deadline) = 0;
+  virtual Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved) = 0;
   // Reports that the topology may have changed, because `pool` failed or returned an error such as READONLY.
   virtual void suspect_topology_change(NodePool& pool) = 0;
   // Returns the pools of all known primaries. Errors: unavailable, timeout.
@@ -35,14 +34,13 @@ class Router {
 
 class SingleRouter final : public Router {
  public:
-  // Both arguments must outlive the router. The primary's pool updates `incarnation` after a restart or failover.
-  SingleRouter(ClientContext& context, Incarnation& incarnation);
+  // `context` must outlive the router.
+  explicit SingleRouter(ClientContext& context);
 
   bool clustered() const override { return false; }
   Result<std::shared_ptr<NodePool>> owner(uint16_t slot, Deadline deadline) override;
   std::shared_ptr<NodePool> replica() override { return replica_; }
-  Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
-                                               Deadline deadline) override;
+  Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved) override;
   void suspect_topology_change(NodePool& pool) override;
   Result<std::vector<std::shared_ptr<NodePool>>> primaries(Deadline deadline) override;
   void close() override;

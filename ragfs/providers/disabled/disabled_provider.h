@@ -28,7 +28,6 @@ class DisabledProvider final : public CacheProvider {
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
   // Constant, because this provider has no writes to lose.
-  std::string incarnation() const override { return "disabled"; }
   Result<void> close(Deadline deadline) override;
 
  private:

@@ -1,8 +1,6 @@
 // DynamicProvider: caches in a library that was written for OpenViking's cache provider `dynamic`.
 //
-// That interface does not reveal a restart or failover of the store, so the provider has a constant incarnation and
-// declares `may_resurrect`: an erased or overwritten value can reappear. It passes no TTL, because not every library
-// accepts one; the cache checks expiry itself.
+// It passes no TTL, because not every library accepts one; the cache checks expiry itself.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,11 +24,10 @@ class DynamicProvider final : public CacheProvider {
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
   Result<void> health(Deadline deadline) override { return library_->ping(deadline); }
-  std::string incarnation() const override { return "dynamic"; }
   Result<void> close(Deadline deadline) override { return library_->close(deadline); }
 
  private:
-  static constexpr ProviderCapabilities kCapabilities = {.batch_get = true, .may_resurrect = true};
+  static constexpr ProviderCapabilities kCapabilities = {.batch_get = true};
   explicit DynamicProvider(std::unique_ptr<ProviderLibrary> library) : library_(std::move(library)) {}
 
   const std::unique_ptr<ProviderLibrary> library_;

@@ -51,7 +51,8 @@ class EmbeddedProvider final : public CacheProvider {
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
   Result<void> attach_disk(std::string_view directory, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override { return incarnation_; }
+  // Changes whenever a confirmed erase may have been lost. OpenViking's own module depends on erases; RAGFS does not.
+  const std::string& incarnation() const { return incarnation_; }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
   // Frees all memory except the objects that readers still hold.

@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "plugins/host/wire.h"
-#include "ragfs/base/callback_slot.h"
 #include "ragfs/bytes.h"
 #include "ragfs/context.h"
 #include "ragfs/providers/plugin/engine_config.h"
@@ -56,32 +55,6 @@ class Channel {
   virtual void append_metrics(std::vector<ProviderMetric>& out) const = 0;
   // Errors: timeout; unavailable if the host exited with an error.
   virtual Result<void> close(Deadline deadline) = 0;
-};
-
-// The provider's incarnation. It changes with the engine's own incarnation and whenever a host process exits.
-class EngineIncarnation {
- public:
-  explicit EngineIncarnation(std::string name) : name_(std::move(name)) {}
-  // Records the incarnation hash of a reply. A hash that was seen before belongs to a late reply and is ignored.
-  // The hash 0 stands for "none" and is ignored too.
-  void observe(uint64_t hash);
-  // Starts a new incarnation, because the outcome of the host's pending requests is unknown.
-  void host_exited();
-  // The value of CacheProvider::incarnation(); "" until the first hash is observed or a host exits.
-  std::string text() const;
-  uint64_t changes() const;  // number of incarnation changes, for metrics
-  // `listener` is called after each change, on the thread that reported it.
-  void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
-
- private:
-  static constexpr size_t kHistorySize = 64;
-  const std::string name_;
-  std::atomic<uint64_t> current_{0};  // the latest hash; 0 = none yet
-  mutable Mutex mutex_;
-  std::vector<uint64_t> seen_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;  // random after each host exit, so that text() changes
-  uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
-  CallbackSlot listener_;
 };
 
 }  // namespace ragfs::engine

@@ -7,11 +7,7 @@
 #include "ragfs/base/hash.h"
 
 namespace ragfs::engine {
-namespace {
-
-constexpr int64_t kRefreshIntervalNs = kNsPerSec;
-
-}  // namespace
+namespace {}  // namespace
 
 struct DirectChannel::Shared {
   explicit Shared(EngineConfig from) : config(std::move(from)) {}
@@ -61,8 +57,7 @@ class DirectChannel::CallGuard {
   std::string error_;
 };
 
-DirectChannel::DirectChannel(EngineConfig config, EngineIncarnation& incarnation)
-    : shared_(std::make_shared<Shared>(std::move(config))), incarnation_(incarnation) {
+DirectChannel::DirectChannel(EngineConfig config) : shared_(std::make_shared<Shared>(std::move(config))) {
   std::thread([shared = shared_] { open_with_retries(shared); }).detach();
 }
 
@@ -95,17 +90,6 @@ void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
   }
 }
 
-void DirectChannel::refresh_incarnation(bool failed) {
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  // The first success after a failure may come from another server.
-  const uint64_t failures = failed ? ++failures_ : failures_.load();
-  if (failures == failures_at_last_success_ && now_ns - refreshed_at_ns_.load() < kRefreshIntervalNs) return;
-  refreshed_at_ns_ = now_ns;
-  const CallGuard guard(*shared_);
-  if (guard.plugin() != nullptr) incarnation_.observe(hash64(guard.plugin()->incarnation()));
-  if (!failed) failures_at_last_success_ = failures;
-}
-
 Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Deadline deadline) {
   const CallGuard guard(*shared_);
   if (guard.plugin() == nullptr) return fail(ErrorCode::unavailable, guard.error());
@@ -129,7 +113,7 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
       call.size = joined[i].size();
     }
   }
-  const bool failed = guard.plugin()->call(op, calls, deadline);
+  guard.plugin()->call(op, calls, deadline);
   for (size_t i = 0; i < items.size(); ++i) {
     items[i].status = calls[i].status;
     items[i].engine_code = calls[i].engine_code;
@@ -140,16 +124,13 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
         mostly_used ? std::move(buffers[i]).take(calls[i].size) : Bytes::copy({buffers[i].data(), calls[i].size});
   }
   // Each item has its own status. The result is only the text for those that failed (Channel::call()).
-  std::string message = guard.plugin()->last_error();
-  refresh_incarnation(failed);
-  return message;
+  return guard.plugin()->last_error();
 }
 
 Result<void> DirectChannel::health(Deadline deadline) {
   const CallGuard guard(*shared_);
   if (guard.plugin() == nullptr) return fail(ErrorCode::unavailable, guard.error());
   const int32_t status = guard.plugin()->health(deadline);
-  refresh_incarnation(true);  // `true` forces the query
   if (status == RAGFS_ENGINE_OK) return {};
   return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable,
               guard.plugin()->last_error());
@@ -170,7 +151,6 @@ Result<void> DirectChannel::wait_for_start(Deadline deadline) {
       return std::unexpected(*shared_->last_failure);
     }
   }
-  refresh_incarnation(true);  // `true` forces the query
   return {};
 }
 
@@ -180,7 +160,6 @@ Abilities DirectChannel::abilities() const {
   const ragfs_engine_v1_abilities& reported = shared_->plugin->abilities();
   return {.native_ttl = reported.native_ttl != 0,
           .whole_values = reported.whole_values != 0,
-          .may_resurrect = reported.may_resurrect != 0,
           .outlives_process = reported.outlives_process != 0,
           .atomic_put = reported.atomic_put,
           .max_batch_keys = std::clamp(reported.max_batch_keys, 1U, kMaxItems),

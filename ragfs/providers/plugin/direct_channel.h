@@ -18,8 +18,8 @@ namespace ragfs::engine {
 
 class DirectChannel final : public Channel {
  public:
-  // `config` must be valid. `incarnation` must outlive the channel.
-  DirectChannel(EngineConfig config, EngineIncarnation& incarnation);
+  // `config` must be valid.
+  explicit DirectChannel(EngineConfig config);
   ~DirectChannel() override;
 
   Result<std::string> call(Op op, std::span<ChannelItem> items, Deadline deadline) override;
@@ -37,14 +37,8 @@ class DirectChannel final : public Channel {
   class CallGuard;
   struct Shared;  // state shared with the opening thread, which outlives this object if the SDK hangs
   static void open_with_retries(const std::shared_ptr<Shared>& shared);
-  // Queries the engine's incarnation after a failure, after the first success that follows, and once per second.
-  void refresh_incarnation(bool failed);
 
   const std::shared_ptr<Shared> shared_;
-  EngineIncarnation& incarnation_;
-  std::atomic<uint64_t> failures_{0};
-  std::atomic<uint64_t> failures_at_last_success_{0};  // differs from failures_ until a call succeeds again
-  std::atomic<int64_t> refreshed_at_ns_{0};
 };
 
 }  // namespace ragfs::engine

@@ -17,9 +17,8 @@ namespace ragfs::engine {
 
 // The features and limits of an engine; see ragfs_engine_v1_abilities.
 struct Abilities {
-  bool native_ttl = false;     // the engine enforces TTLs
-  bool whole_values = false;   // a get during a put never returns a mixture of both values
-  bool may_resurrect = false;  // an erased or overwritten value can reappear
+  bool native_ttl = false;    // the engine enforces TTLs
+  bool whole_values = false;  // a get during a put never returns a mixture of both values
   // Stored values survive a restart of the process that runs the plugin.
   bool outlives_process = true;
   uint32_t atomic_put = 0;  // maximum items in an atomic put; 0 = not supported

@@ -90,13 +90,13 @@ Result<std::unique_ptr<EngineProvider>> EngineProvider::create(EngineConfig conf
 }
 
 EngineProvider::EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk)
-    : config_(std::move(config)), incarnation_(config_.name), disk_(std::move(disk)) {
+    : config_(std::move(config)), disk_(std::move(disk)) {
   if (config_.in_process) {
-    channel_ = std::make_unique<DirectChannel>(config_, incarnation_);
+    channel_ = std::make_unique<DirectChannel>(config_);
   } else if (disk_ == nullptr) {
-    channel_ = std::make_unique<HostChannel>(config_, incarnation_, stats_);
+    channel_ = std::make_unique<HostChannel>(config_, stats_);
   } else {
-    auto host = std::make_unique<HostChannel>(config_, incarnation_, stats_, [this] { return disk_->on_host_start(); });
+    auto host = std::make_unique<HostChannel>(config_, stats_, [this] { return disk_->on_host_start(); });
     disk_->start(*host);
     channel_ = std::move(host);
   }
@@ -116,7 +116,6 @@ Result<void> EngineProvider::set_capabilities() {
   capabilities_.batch_get = true;
   capabilities_.batch_put = true;
   capabilities_.atomic_put = reported.atomic_put;
-  capabilities_.may_resurrect = reported.may_resurrect;
   capabilities_.outlives_process = reported.outlives_process;
   capabilities_.max_value_bytes = std::min(reported.max_value_bytes, config_.max_value_bytes) - kTagBytes;
   // The tag needs to hash the whole value only if a get can return a mixture of two concurrent puts (a torn value).
@@ -375,7 +374,6 @@ std::vector<ProviderMetric> EngineProvider::metrics() const {
   std::string version = channel_->engine_version();
   std::ranges::replace(version, '"', ' ');
   if (!version.empty()) out.push_back({"engine_info", 1, {{"engine", version}}});
-  out.push_back({"incarnations_total", static_cast<double>(incarnation_.changes())});
   stats_.append_to(out);
   if (disk_ != nullptr) disk_->append_metrics(out);
   return out;

@@ -47,8 +47,6 @@ class EngineProvider final : public CacheProvider {
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
   Result<void> attach_disk(std::string_view directory, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override { return incarnation_.text(); }
-  void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
   Result<void> close(Deadline deadline) override;
@@ -80,7 +78,6 @@ class EngineProvider final : public CacheProvider {
 
   const EngineConfig config_;
   EngineStats stats_;
-  EngineIncarnation incarnation_;
   const std::unique_ptr<OffloadDisk> disk_;  // nullptr if none is configured; must outlive the channel
   std::unique_ptr<Channel> channel_;
   ProviderCapabilities capabilities_;

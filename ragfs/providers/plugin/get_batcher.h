@@ -23,8 +23,7 @@ class GetBatcher {
 
   explicit GetBatcher(HostSession& session) : session_(session) {}
 
-  // Sets the result fields of `item` and returns the request that carried it, which holds the reply's incarnation and
-  // message.
+  // Sets the result fields of `item` and returns the request that carried it, which holds the reply's message.
   // Errors: would_block (the item was not sent; the caller must send it itself); those of HostSession.
   Result<std::shared_ptr<HostSession::Request>> get(ChannelItem& item, Deadline deadline);
 

@@ -14,8 +14,7 @@ namespace ragfs::engine {
 namespace {
 
 constexpr int64_t kPingMs = 1'000;
-constexpr int64_t kExitMs = 5'000;            // for a host to disconnect from its engine before a restart
-constexpr int64_t kReplyPollIntervalMs = 50;  // between checks for close() while waiting for a reply
+constexpr int64_t kExitMs = 5'000;  // for a host to disconnect from its engine before a restart
 
 // Returns how many of `items` fit into one request, limited by key count and by arena space. The arena is the
 // shared memory that carries values to and from the host. A request may use a quarter of it, which leaves room for
@@ -34,9 +33,8 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
 
 }  // namespace
 
-HostChannel::HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats,
-                         StartOptions start_options)
-    : config_(std::move(config)), incarnation_(incarnation), stats_(stats), start_options_(std::move(start_options)) {
+HostChannel::HostChannel(EngineConfig config, EngineStats& stats, StartOptions start_options)
+    : config_(std::move(config)), stats_(stats), start_options_(std::move(start_options)) {
   supervisor_ = std::thread([this] { supervise(); });
 }
 
@@ -57,10 +55,7 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
   if (!session) return std::unexpected(session.error());
   if (op == Op::get && items.size() == 1 && items[0].capacity <= GetBatcher::kMaxBytes) {
     const auto got = (*session)->get_batcher().get(items[0], deadline);
-    if (got) {
-      incarnation_.observe((*got)->header.incarnation);
-      return (*got)->message;
-    }
+    if (got) return (*got)->message;
     if (got.error().code != ErrorCode::would_block) return std::unexpected(got.error());
     // The batcher did not send the item, so it is sent below in a request of its own.
   }
@@ -75,7 +70,6 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
     in_flight.pop_front();
     auto received = (*session)->receive(*part.request, part.items, deadline);
     if (!received) return received;
-    incarnation_.observe(part.request->header.incarnation);
     if (!part.request->message.empty()) message = part.request->message;
     return {};
   };
@@ -114,7 +108,6 @@ Result<std::string> HostChannel::call_without_items(Op op, Deadline deadline) {
   const auto request = (*session)->send(op, {}, deadline, deadline);
   if (!request) return std::unexpected(request.error());
   if (auto received = (*session)->receive(**request, {}, deadline); !received) return std::unexpected(received.error());
-  incarnation_.observe((*request)->header.incarnation);
   const int32_t status = (*request)->header.status;
   if (status == RAGFS_ENGINE_OK) return (*request)->message;
   if (status == RAGFS_ENGINE_FULL) return fail(ErrorCode::full, (*request)->message);
@@ -245,14 +238,6 @@ bool HostChannel::run_host() {
     if (!repeated) log(fmt::format("{}: {}", config_.name, started.error().message));
     return false;
   }
-  // Learn the engine's incarnation before serving any call.
-  if (auto request = (*started)->send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(config_.connect_timeout_ms))) {
-    const Deadline until = Deadline::in_ms(config_.connect_timeout_ms);
-    while (!(*started)->wait(**request, Deadline::in_ms(kReplyPollIntervalMs))) {
-      if (until.expired() || cancelled() || (*started)->ended()) break;
-    }
-    if ((*started)->receive(**request, {}, Deadline::in_ms(0))) incarnation_.observe((*request)->header.incarnation);
-  }
   bool closing = false;
   {
     const MutexLock lock(mutex_);
@@ -282,7 +267,6 @@ Result<void> HostChannel::check_abilities(const HostSession& session) {
   // max_value_bytes is compared only with a limit that an earlier host reported. In `config_.assumed` it is UINT64_MAX,
   // so every engine that has a limit would be rejected.
   const bool downgraded = (promised.native_ttl && !now.native_ttl) || promised.atomic_put > now.atomic_put ||
-                          (!promised.may_resurrect && now.may_resurrect) ||
                           (promised.whole_values && !now.whole_values) ||
                           (abilities_ && promised.max_value_bytes > now.max_value_bytes);
   if (!downgraded) return {};
@@ -292,8 +276,7 @@ Result<void> HostChannel::check_abilities(const HostSession& session) {
 
 // Returns when the channel closes, or after ending a host that has exited, hangs or must restart.
 // A ping is sent every kPingMs, with at most one pending. Even without other requests, an unanswered ping reveals a
-// hung host, and a reply reveals a new incarnation of the engine. The loop never waits for the host, so it keeps
-// checking for hangs, close() and restart().
+// hung host. The loop never waits for the host, so it keeps checking for hangs, close() and restart().
 void HostChannel::monitor(HostSession& session, const std::vector<std::string>& options) {
   int64_t ping_at_ns = 0;
   std::shared_ptr<HostSession::Request> ping;
@@ -306,10 +289,7 @@ void HostChannel::monitor(HostSession& session, const std::vector<std::string>& 
       log(fmt::format("{}: the engine host has not replied for {} ms; killing it", config_.name, config_.hang_ms));
       break;
     }
-    if (ping != nullptr && session.receive(*ping, {}, Deadline::in_ms(0))) {
-      incarnation_.observe(ping->header.incarnation);
-      ping.reset();
-    }
+    if (ping != nullptr && session.receive(*ping, {}, Deadline::in_ms(0))) ping.reset();
     if (ping == nullptr && now_ns >= ping_at_ns) {
       if (config_.current_options() != options) {
         log(fmt::format("{}: a secret file has changed; restarting the engine host to use it", config_.name));
@@ -334,12 +314,10 @@ void HostChannel::monitor(HostSession& session, const std::vector<std::string>& 
     session_.reset();
     last_failure_ = Error{ErrorCode::unavailable, "the engine host exited"};
   }
-  // Kill the host if necessary, so that it cannot send a pending put to the engine later. Only then does host_exited()
-  // change the incarnation, which makes the cache discard its entries: the outcome of the pending requests is unknown.
+  // Kill the host if necessary, so that it cannot send a pending put to the engine later.
   (void)session.end(Deadline::in_ms(restarting ? kExitMs : 0));
   stats_.add(Event::host_exits);
   log(fmt::format("{}: the engine host exited; restarting it", config_.name));
-  incarnation_.host_exited();
 }
 
 Result<void> HostChannel::close(Deadline deadline) {

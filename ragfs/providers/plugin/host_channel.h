@@ -20,8 +20,8 @@ class HostChannel final : public Channel {
   // Returns options in addition to EngineConfig::options. Called before each host starts, when no host is running.
   using StartOptions = std::function<std::vector<std::string>()>;
 
-  // `config` must be valid. `incarnation` and `stats` must outlive the channel.
-  HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats, StartOptions start_options = {});
+  // `config` must be valid. `stats` must outlive the channel.
+  HostChannel(EngineConfig config, EngineStats& stats, StartOptions start_options = {});
   ~HostChannel() override;
 
   Result<std::string> call(Op op, std::span<ChannelItem> items, Deadline deadline) override;
@@ -52,7 +52,6 @@ class HostChannel final : public Channel {
   void log(std::string_view line) const;
 
   const EngineConfig config_;
-  EngineIncarnation& incarnation_;
   EngineStats& stats_;
   const StartOptions start_options_;
 

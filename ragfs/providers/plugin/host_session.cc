@@ -156,7 +156,6 @@ Result<void> HostSession::handshake(const EngineConfig& config, Deadline deadlin
   std::ranges::replace(engine_version_, '\n', ' ');
   abilities_ = {.native_ttl = hello.native_ttl != 0,
                 .whole_values = hello.whole_values != 0,
-                .may_resurrect = hello.may_resurrect != 0,
                 .outlives_process = hello.outlives_process != 0,
                 .atomic_put = hello.atomic_put,
                 .max_batch_keys = std::clamp(hello.max_batch_keys, 1U, kMaxItems),

@@ -46,7 +46,6 @@ ProviderCapabilities capabilities_of(const RedisConfig& config) {
           .batch_get = true,
           .batch_put = true,
           .atomic_put = one_slot ? kMaxAtomicItems : 0,
-          .may_resurrect = config.read_from_replica,
           .max_value_bytes = kMaxValueBytes,
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
 }
@@ -87,7 +86,7 @@ Result<std::unique_ptr<RedisProvider>> RedisProvider::create(RedisConfig config)
 
 RedisProvider::RedisProvider(RedisConfig config, std::shared_ptr<const TlsContext> tls)
     : context_{.config = std::move(config), .tls = std::move(tls), .stats = {}},
-      router_(make_router(context_, incarnation_)),
+      router_(make_router(context_)),
       executor_(context_, *router_),
       key_base_(base_of(context_.config)),
       capabilities_(capabilities_of(context_.config)),
@@ -476,9 +475,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   for (const auto& pool : *pools) {
     const std::string server = "redis " + pool->name();
     if (is_behind_proxy()) {
-      out.push_back(server +
-                    " hides its identity, as proxies do: RAGFS uses one connection, and every reconnect invalidates "
-                    "the cache; see docs/redis.md");
+      out.push_back(server + " hides its identity, as proxies do: RAGFS uses one connection; see docs/redis.md");
       continue;
     }
     const auto limit = executor_.value_limit().configured_limit(*pool, deadline).value_or(std::nullopt);
@@ -490,7 +487,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
     if (!replies) continue;
     const std::string_view memory = (*replies)[0].text.view();
     if ((*replies)[0].is_error()) {
-      out.push_back(server + " denies INFO: every reconnect invalidates the cache; allow +info and +role");
+      out.push_back(server + " denies INFO: RAGFS uses one connection; allow +info and +role");
       continue;
     }
     if (info_field(memory, "maxmemory") == "0") {
@@ -524,7 +521,6 @@ std::vector<ProviderMetric> RedisProvider::metrics() const {
   }
   out.push_back({"connections", static_cast<double>(connections)});
   out.push_back({"calls_in_flight", static_cast<double>(in_flight)});
-  out.push_back({"incarnation_changes_total", static_cast<double>(incarnation_.changes())});
   return out;
 }
 

@@ -5,8 +5,7 @@
 // - Each write is followed by a PING with a unique token, which the server echoes. A proxy that is recognized as one
 //   (is_behind_proxy()), such as twemproxy, gets a plain PING instead. That check is weaker: any PONG satisfies it.
 //
-// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value, which is reported
-// as ProviderCapabilities::may_resurrect.
+// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value.
 // Reads and deletes are retried after a lost connection. A put that was sent is not, because its outcome is unknown.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -43,12 +42,8 @@ class RedisProvider final : public CacheProvider {
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override { return incarnation_.text(); }
-  bool is_behind_proxy() const override { return context_.behind_proxy.load(); }
-  void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
-  void watch_reconnect(std::function<void()> reconnected) override {
-    incarnation_.watch_reconnect(std::move(reconnected));
-  }
+  // Whether the server has been recognized as a proxy, such as twemproxy.
+  bool is_behind_proxy() const { return context_.behind_proxy.load(); }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
   Result<void> close(Deadline deadline) override;
@@ -91,7 +86,6 @@ class RedisProvider final : public CacheProvider {
   Result<uint64_t> purge(NodePool& pool, std::string_view prefix, Deadline deadline);
 
   ClientContext context_;
-  Incarnation incarnation_;
   std::unique_ptr<Router> router_;
   Executor executor_;
   const std::string key_base_;  // hash tag and key prefix

@@ -1,6 +1,6 @@
 // A fake engine plugin for tests of the host.
 //
-// Gets are slow and return the size of their batch as the value. Erases fail. Each put changes the incarnation.
+// Gets are slow and return the size of their batch as the value. Erases fail.
 // destroy() aborts if a get is running, and hangs if any option is given.
 #include <atomic>
 #include <charconv>
@@ -14,7 +14,6 @@
 
 struct ragfs_engine_v1_handle {
   std::atomic<int> active_calls{0};
-  std::atomic<int> server{0};
   bool hangs = false;
 };
 
@@ -52,14 +51,10 @@ void get_many(Handle* handle, Item* items, size_t count, int64_t) {
 void erase_many(Handle*, Item* items, size_t count, int64_t) {
   for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_TIMEOUT;
 }
-void put_many(Handle* handle, Item* items, size_t count, int64_t) {
-  ++handle->server;
+void put_many(Handle*, Item* items, size_t count, int64_t) {
   for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_OK;
 }
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
-void incarnation(Handle* handle, char* out, size_t size) {
-  *std::to_chars(out, out + size - 1, handle->server.load()).ptr = '\0';
-}
 void last_error(Handle*, char* out, size_t) { out[0] = '\0'; }
 int32_t warning(Handle*, uint32_t, char*, size_t) { return 0; }
 
@@ -79,7 +74,6 @@ extern "C" __attribute__((visibility("default"))) const ragfs_engine_v1* ragfs_e
                                         erase_many,
                                         nullptr,
                                         health,
-                                        incarnation,
                                         last_error,
                                         warning};
   return &table;

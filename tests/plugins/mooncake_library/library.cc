@@ -22,7 +22,6 @@ constexpr int kInternal = -500;
 
 struct Store {
   engine::EngineStats stats;
-  engine::EngineIncarnation incarnation{"library"};
   std::unique_ptr<engine::HostChannel> channel;
 
   int64_t code_of(const ChannelItem& item) const {
@@ -73,8 +72,7 @@ int mooncake_store_setup(mooncake_store_t store, const char* local_hostname, con
                     "segment_bytes=" + std::to_string(global_segment_size),
                     "buffer_bytes=" + std::to_string(local_buffer_size)};
   config.connect_timeout_ms = 20'000;
-  as_store(store).channel =
-      std::make_unique<engine::HostChannel>(config, as_store(store).incarnation, as_store(store).stats);
+  as_store(store).channel = std::make_unique<engine::HostChannel>(config, as_store(store).stats);
   const auto started = as_store(store).channel->wait_for_start(Deadline::in_ms(20'000));
   return started && as_store(store).channel->health(Deadline::in_ms(5'000)) ? 0 : -1;
 }
