@@ -48,6 +48,8 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
     const Error& error = opened.error();
     shard->reason_ = error.sys_errno != 0 ? error.text() : error.message;
     shard->found_drained_ = error.code == ErrorCode::unavailable;
+    shard->found_in_use_ = error.code == ErrorCode::already_exists;
+    if (shard->found_in_use_ && shard->config_.is_retry) return shard;
     store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
                                                shard->directory(), shard->reason_));
     return shard;

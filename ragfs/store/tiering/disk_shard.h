@@ -63,6 +63,7 @@ class DiskShard {
     int64_t flush_ms = 2'000;          // maximum wait for a bucket to fill
     int64_t task_timeout_ms = 60'000;  // a queued object is dropped after flush_ms plus this time
     int64_t removal_wait_ms = 5;       // maximum wait for a tombstone write; see DiskTier::erase()
+    bool is_retry = false;             // it has been logged that another process uses the directory
   };
   // State shared by all shards. Reference counted because a blocked thread may outlive the SecondTier.
   struct Shared {
@@ -95,6 +96,8 @@ class DiskShard {
   bool usable() const;
   // Why the directory could not be opened; empty if it was.
   const std::string& reason() const { return reason_; }
+  // True if another process had locked the directory.
+  bool found_in_use() const { return found_in_use_; }
   const std::string& directory() const { return config_.disk.directory; }
   ProviderDisk describe() const;
 
@@ -146,6 +149,7 @@ class DiskShard {
   std::unique_ptr<DiskTier> disk_;
   std::string reason_;
   bool found_drained_ = false;  // it was not opened because of its DRAIN file
+  bool found_in_use_ = false;
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
   bool queue_released_ = false;  // used only by the control thread
   int64_t next_expiry_ns_ = 0;   // used only by the control thread

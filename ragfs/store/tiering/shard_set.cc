@@ -11,6 +11,7 @@
 namespace ragfs {
 namespace {
 constexpr int64_t kReleaseWaitMs = 1'000;  // for the old shard to unlock the directory
+constexpr int64_t kTakeOverIntervalMs = 1'000;
 }  // namespace
 
 ShardSet::Slot::Slot(DiskShard::Config config_in)
@@ -127,6 +128,24 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   return {};
 }
 
+void ShardSet::take_over(Slot& slot) {
+  {
+    const MutexLock lock(slot.mutex);
+    if (!slot.current->found_in_use() || std::exchange(slot.attaching, true)) return;
+  }
+  DiskShard::Config config = slot.config;
+  config.is_retry = true;
+  const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, Deadline::never());
+  if (!shard->found_in_use() && !replace(slot, shard)) {
+    shard->close(Deadline::in_ms(kReleaseWaitMs));
+  } else if (shard->disk() != nullptr) {
+    store_log(shared_->log,
+              fmt::format("action=disk_attached dir={} - the other process has released it", shard->directory()));
+  }
+  const MutexLock lock(slot.mutex);
+  slot.attaching = false;
+}
+
 bool ShardSet::replace(Slot& slot, std::shared_ptr<DiskShard> shard) {
   const MutexLock lock(mutex_);
   if (closed_) return false;
@@ -158,6 +177,9 @@ void ShardSet::tick() {
     std::erase_if(replaced_, [](const auto& shard) { return shard->wait_released(Deadline::in_ms(0)); });
   }
   for (const auto& shard : shards) shard->tick();
+  if (!next_take_over_.expired()) return;
+  next_take_over_ = Deadline::in_ms(kTakeOverIntervalMs);
+  for (const auto& slot : slots_) take_over(*slot);
 }
 
 void ShardSet::close(Deadline deadline) {

@@ -36,7 +36,7 @@ class ShardSet {
 
   // The counters include those of replaced shards, so they never decrease.
   std::vector<NamedCount> metrics() const;
-  // Call DiskShard::tick() and DiskShard::close() for all shards.
+  // Call DiskShard::tick() and DiskShard::close() for all shards. tick() also retries directories that were in use.
   void tick();
   void close(Deadline deadline);
 
@@ -60,13 +60,17 @@ class ShardSet {
   // Replaces the slot's shard if it is fenced or has no disk. Does nothing if the shard is usable.
   // Errors: would_block (draining or suspended), unavailable (the disk cannot be opened, or the set is closed).
   Result<void> reopen(Slot& slot, Deadline deadline);
+  // Opens the slot's directory if the process that used it has released it. Its objects are kept: the cache validates
+  // each one, and OpenViking's library gives its keys a new salt when a disk is missing at the start.
+  void take_over(Slot& slot);
   // Returns false if the set is closed.
   bool replace(Slot& slot, std::shared_ptr<DiskShard> shard);
 
   const std::shared_ptr<DiskShard::Shared> shared_;
   PosixFiles& files_;
-  std::vector<std::unique_ptr<Slot>> slots_;  // constant after construction
-  mutable Mutex mutex_;                       // taken before a Slot's
+  std::vector<std::unique_ptr<Slot>> slots_;      // constant after construction
+  Deadline next_take_over_ = Deadline::in_ms(0);  // used only by tick()
+  mutable Mutex mutex_;                           // taken before a Slot's
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
   std::vector<NamedCount> replaced_counters_ RAGFS_GUARDED_BY(mutex_);
   // Replaced shards whose descriptors may still be open, because a call on their disk hangs.
