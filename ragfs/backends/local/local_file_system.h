@@ -125,6 +125,7 @@ class LocalFileSystem final : public FileSystem {
     Target target;
     std::unique_ptr<TempFile> temp;  // declared after `target`, whose directory descriptor it uses
     bool exclusive = false;          // fail with already_exists instead of replacing a file
+    bool compared = false;           // the target must still be as it was, or the write fails with would_block
     WriteResult result;
   };
   using StageItem = std::function<Result<Staged>(size_t index, DirectorySyncs& directories)>;

@@ -163,6 +163,11 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   const NamedEntry& entry = staged.target.entry;
   TempFile& temp = *staged.temp;
   RAGFS_PAUSE_POINT("localfs.before_rename");
+  // The file lock excludes other compare-and-swaps, but not a plain write of another process during the sync.
+  if (struct stat now = {};
+      staged.compared && (stat_entry(files_, entry, now) != 0 || !same_state(staged.target.status, now))) {
+    return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
+  }
   int result = temp.rename_to(entry.name.c_str(), staged.exclusive);
   if (result < 0 && staged.target.exists && allows_rewrite(result)) {
     const auto data = read_range(path, temp.fd(), 0, staged.result.bytes);

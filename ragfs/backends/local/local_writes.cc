@@ -346,7 +346,9 @@ FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathV
       return true;
     }
     RAGFS_PAUSE_POINT("localfs.compared");
-    auto written = commit_one(call, stage(call, path, std::move(found->target), replacement));
+    Result<Staged> staged = stage(call, path, std::move(found->target), replacement);
+    if (staged) staged->compared = true;
+    auto written = commit_one(call, std::move(staged));
     if (!written) return std::unexpected(std::move(written.error()));
     return true;
   });
