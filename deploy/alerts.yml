@@ -43,22 +43,20 @@ groups:
           summary: The cache disk {{ $labels.dir }} of {{ $labels.instance }} is out of service.
           description: "`ragfs disk list` shows the cause. Replace the disk, then run `ragfs disk attach`."
 
-      - alert: RagfsCacheInactive
-        expr: >-
-          ragfs_cache_active == 0 and ragfs_cache_enabled == 1
-          unless on (job, instance) ragfs_cache_provider_up == 0
+      - alert: RagfsCacheRevalidating
+        expr: ragfs_cache_coordination_degraded == 1 and on (job, instance) ragfs_cache_enabled == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not use its cache, although the provider is reachable."
-          description: Another process may write to the same namespace. `ragfs cache stats` shows the cause.
+          summary: "{{ $labels.instance }} revalidates every cache hit of {{ $labels.mount }}."
+          description: Reads are correct but slow. `ragfs cache stats` shows the cause.
 
       - alert: RagfsCacheMismatch
         expr: increase(ragfs_cache_verify_mismatch_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Cached files of {{ $labels.mount }} on {{ $labels.instance }} differed from the backend.
-          description: Another program probably changes the files. Set revalidate_ms on the mount.
+          description: Another program probably changes the files. Lower revalidate_ms on the mount.
 
       - alert: RagfsInvalidationBacklog
         expr: ragfs_cache_retry_pending > 0 unless on (job, instance) ragfs_cache_provider_up == 0

@@ -87,25 +87,20 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'ragfs_cache_active{job="ragfs", instance="a"}', values: 0x19 1x9}
+      - {series: 'ragfs_cache_coordination_degraded{job="ragfs", instance="a", mount="/s3"}', values: 1x19 0x9}
       - {series: 'ragfs_cache_enabled{job="ragfs", instance="a"}', values: 1x30}
-      - {series: 'ragfs_cache_provider_up{job="ragfs", instance="a", provider="redis"}', values: 1x30}
-      - {series: 'ragfs_cache_active{job="ragfs", instance="b"}', values: 0x19 1x9}
-      - {series: 'ragfs_cache_enabled{job="ragfs", instance="b"}', values: 1x30}
-      - {series: 'ragfs_cache_provider_up{job="ragfs", instance="b", provider="redis"}', values: 0x30}
-      - {series: 'ragfs_cache_active{job="ragfs", instance="c"}', values: 0x19 1x9}
-      - {series: 'ragfs_cache_enabled{job="ragfs", instance="c"}', values: 0x30}
-      - {series: 'ragfs_cache_provider_up{job="ragfs", instance="c", provider="redis"}', values: 1x30}
+      - {series: 'ragfs_cache_coordination_degraded{job="ragfs", instance="b", mount="/s3"}', values: 1x19 0x9}
+      - {series: 'ragfs_cache_enabled{job="ragfs", instance="b"}', values: 0x30}
     alert_rule_test:
-      - {alertname: RagfsCacheInactive, eval_time: 9m}
-      - alertname: RagfsCacheInactive
+      - {alertname: RagfsCacheRevalidating, eval_time: 9m}
+      - alertname: RagfsCacheRevalidating
         eval_time: 15m
         exp_alerts:
-          - exp_labels: {job: ragfs, instance: a, severity: warning}
+          - exp_labels: {job: ragfs, instance: a, mount: /s3, severity: warning}
             exp_annotations:
-              summary: a does not use its cache, although the provider is reachable.
-              description: Another process may write to the same namespace. `ragfs cache stats` shows the cause.
-      - {alertname: RagfsCacheInactive, eval_time: 21m}
+              summary: a revalidates every cache hit of /s3.
+              description: Reads are correct but slow. `ragfs cache stats` shows the cause.
+      - {alertname: RagfsCacheRevalidating, eval_time: 21m}
 
   - interval: 1m
     input_series:
@@ -119,7 +114,7 @@ tests:
           - exp_labels: {job: ragfs, instance: a, mount: /s3, severity: warning}
             exp_annotations:
               summary: Cached files of /s3 on a differed from the backend.
-              description: Another program probably changes the files. Set revalidate_ms on the mount.
+              description: Another program probably changes the files. Lower revalidate_ms on the mount.
       - {alertname: RagfsCacheMismatch, eval_time: 25m}
 
   - interval: 1m

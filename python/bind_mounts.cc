@@ -216,7 +216,16 @@ py::object metrics(BoundClient& self) {
 }
 
 py::object cache_stats(BoundClient& self) {
-  const CacheReport report = self.client->instance().cache_report();
+  const CacheReport report = without_gil([&] { return self.client->instance().cache_report(); });
+  py::dict coordination;
+  for (const CacheMountReport& mount : report.mounts) {
+    if (!mount.coordination) continue;
+    const CoordinationStatus& status = *mount.coordination;
+    coordination[text_object(mount.path)] =
+        py::dict(arg("mode") = mode_name(status.mode), arg("reason") = text_object(status.reason),
+                 arg("epoch_changes") = status.epoch_changes, arg("gaps") = status.gaps, arg("polls") = status.polls,
+                 arg("record_reads") = status.record_reads);
+  }
   py::dict counters;
   for (const auto& [name, count] : report.counters) counters[name.c_str()] = count;
   py::dict provider;
@@ -227,8 +236,7 @@ py::object cache_stats(BoundClient& self) {
   out["provider"] = report.provider;
   out["state"] = report.state;
   out["availability"] = report.availability;
-  out["availability_reason"] = report.availability_reason;
-  out["warm"] = report.warm;
+  out["coordination"] = coordination;
   out["hits"] = report.hits;
   out["misses"] = report.misses;
   out["counters"] = counters;

@@ -103,6 +103,8 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
+  // Not in the file; localfs: watch the directories for changes made outside RAGFS. Too costly for a short command.
+  bool watch = true;
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;

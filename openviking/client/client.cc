@@ -78,9 +78,7 @@ void Client::close() {
   instance_->locks().stop_renewal();
   if (closed_.exchange(true)) return;
   if (control_ != nullptr) control_->stop();
-  instance_->health().stop();            // before the cache is turned off, which it would log
-  mounts_.stop_caching();                // for later mounts
-  (void)instance_->set_cache_on(false);  // for existing mounts; fails only if there is no cache
+  mounts_.stop_caching();  // for later mounts
   (void)instance_->close(Deadline::in_ms(kTimeoutMs));
 }
 

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <nlohmann/json.hpp>
 
@@ -37,11 +38,10 @@ Result<void> make_guard_file(FileSystem& file_system) {
   return is_harmless ? Result<void>() : created;
 }
 
-// docs/python.md describes the modes. AttachReport has no flag for revalidation, but CacheLayer::wrap() adds a warning
-// for a cached mount exactly if other processes may write the backend, in which case every hit is revalidated.
-std::string_view consistency_mode(const AttachReport& report) {
-  if (!report.cached) return "uncached";
-  return report.warnings.empty() ? "single-writer" : "revalidated";
+// Returns the coordination mode of a mount, or "uncached".
+std::string_view consistency_mode(const CacheReport& cache, const std::string& path) {
+  const auto mount = std::ranges::find(cache.mounts, path, &CacheMountReport::path);
+  return mount != cache.mounts.end() && mount->coordination ? mode_name(mount->coordination->mode) : "uncached";
 }
 
 }  // namespace
@@ -80,7 +80,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   }
   for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
   // The mount uses its backend's own identity. Mounts are added one at a time here, so nested mounts cannot share an
-  // identity. CacheLayer::wrap() detects such an overlap, and the overlapping mounts are then not cached.
+  // identity. The presence locks detect such an overlap, and hits are revalidated once the other mount has written.
   return OpenedMount{&config, *std::move(backend), IdentityLocation()};
 }
 
@@ -95,7 +95,7 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   // raises AGFSInternalError, as in upstream, instead of AGFSConfigError.
   ClientOp failed_call = ClientOp::other;
   AttachOptions options;
-  options.invalidate = true;  // the cache may hold outdated entries from an earlier mount of this storage
+  options.revalidate = true;
   // With encryption, EncryptedFileSystem creates its own guard file.
   if (!encrypts_) {
     options.prepare = [&](FileSystem& storage) {
@@ -106,11 +106,7 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   }
   AttachReport report;
   const Result<void> attached = instance_.attach(mount, options, report);
-  // The warnings say why the mount is not cached, or why its hits are revalidated. Omit them if caching was not
-  // requested, or if the mount is cached and the user has asked for revalidation by setting `cache.shared`.
-  if (mount.config->cache && (!report.cached || !instance_.config().cache.shared)) {
-    for (const std::string& warning : report.warnings) warn(warning);
-  }
+  for (const std::string& warning : report.warnings) warn(warning);
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
   changed_();
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
@@ -119,9 +115,10 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   if (mount.backend->traits().control) return "";
   for (const std::string& warning : warnings_of(*mount.backend))
     warn(fmt::format("{}: {}", mount.config->path, warning));
+  const CacheReport cache = instance_.cache_report();
   return fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
-                     mount.config->path, mount.config->type, report.cached ? instance_.cache_report().provider : "none",
-                     consistency_mode(report));
+                     mount.config->path, mount.config->type, report.cached ? cache.provider : "none",
+                     consistency_mode(cache, mount.config->path));
 }
 
 ClientResult<std::string> ClientMounts::mount(const std::string& type, const std::string& path,
@@ -194,7 +191,7 @@ ClientResult<void> ClientMounts::invalidate(std::string_view path) {
     }
     return found ? ClientResult<void>() : resolved;
   }
-  // Invalidate even if this client's cache is off: another client in the process may cache the same files.
+  // Invalidate even if this client's cache is off: another client or process may cache the same files.
   CacheLayer* const cache = instance_.cache();
   if (cache == nullptr) return {};  // only control backends are mounted
   return to_client_result(cache->invalidate(location.path), location, ClientOp::other);

@@ -131,8 +131,7 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
     dynamic.erase("library");
     options.config.cache.dynamic = {.library = library,
                                     .given_params = dynamic.dump(-1, ' ', false, Json::error_handler_t::replace)};
-    // A deleted value can reappear in this provider (dynamic_provider.h), so each invalidation record is kept until the
-    // value has expired. That requires a TTL. For Redis, parse_redis() reads the TTL from the provider's parameters.
+    // For Redis, parse_redis() reads the TTL from the provider's parameters.
     options.config.cache.default_ttl_seconds = kOpenVikingTtlSeconds;
   } else if (provider != "redis" && std::ranges::count(known_providers(), provider_name(provider)) == 0) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
@@ -151,6 +150,8 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
   bool runtime_enabled = false;  // Redis can store locks and queues even if files are not cached
   if (!read_field(section, "runtime_enabled", runtime_enabled)) return bad_cache("runtime_enabled must be a boolean");
+  // OpenViking always sends both keys, and its `enabled: false` means only that files are not kept in its provider.
+  options.cache_refused = section.value("enabled", Json()) == false && !section.contains("runtime_enabled");
   int64_t max_file_size = static_cast<int64_t>(options.config.cache.max_file_size_bytes);
   if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
     return bad_cache("max_file_size_bytes must be a positive integer");
@@ -342,9 +343,13 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
         "storage.agfs.cachefs.backend=cache");
   }
   warn_about_ov_conf(file, agfs, path, options);
-  // Several worker processes need a shared cache. Otherwise the writer lock would let only the first of them write.
   const Json workers = file.value("/server/workers"_json_pointer, Json());
-  options.config.cache.shared = has_several_workers(unquoted_text(workers));
+  if (workers.is_number() && workers > 1 && agfs.value("/pathlock/provider"_json_pointer, Json()) == "memory") {
+    options.warnings.push_back(fmt::format(
+        "{}: with pathlock.provider \"memory\", the workers do not wait for each other's locks and may lose updates; "
+        "use \"filesystem\" or \"cache\"",
+        path));
+  }
   const bool has_cache = file.contains("cache") || config.contains("cache");
   if (!config.contains("pathlock") && agfs.contains("pathlock")) {
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
@@ -355,6 +360,7 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   Json section = agfs.value("cachefs", Json::object());
   if (!file["cache"].is_object() || !section.is_object()) return bad_cache("cache and cachefs must be objects");
   section["enabled"] = section.value("backend", Json("")) == "cache";
+  section["runtime_enabled"] = false;
   section.erase("backend");
   const std::string provider = file["cache"].value("provider", "redis");
   section["provider"] = provider;
@@ -391,7 +397,7 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
     options.warnings.push_back(fmt::format("cache.provider {} is not used for files, because {} selects {}",
                                            options.config.cache.provider, path, file_config->cache.provider));
   }
-  options.cache_enabled = file_config->cache.enabled;
+  if (sets_key("storage.agfs.cache")) options.cache_refused = !file_config->cache.enabled;
   const bool sets_level = sets_key("log.level");
   const bool sets_format = sets_key("log.format");
   options.config = std::move(*file_config);
@@ -406,6 +412,23 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
                                ": is ignored, because OpenViking supplies the root key");
   }
   return load_keys(options.config.encryption, options);
+}
+
+// Files are cached by default. The embedded provider is used unless OpenViking or RAGFS_CONFIG has chosen another.
+ClientResult<void> decide_caching(Options& options) {
+  const char* const variable = ::getenv("RAGFS_CACHE");
+  const std::string setting = variable == nullptr || *variable == '\0' ? "on" : variable;
+  const std::optional<bool> is_on = parse_ov_boolean(setting);
+  if (!is_on) return bad_config(fmt::format("RAGFS_CACHE: \"{}\" is not allowed; on or off is expected", setting));
+  CacheConfig& cache = options.config.cache;
+  if (!options.cache_enabled && !options.config.places.contains("storage.agfs.cache")) {
+    // The other values belong to OpenViking's provider, which holds at most locks and queues.
+    cache = {.name_space = cache.name_space,
+             .max_file_size_bytes = cache.max_file_size_bytes,
+             .bypass_prefixes = cache.bypass_prefixes};
+  }
+  cache.enabled = options.cache_enabled = *is_on && !options.cache_refused;
+  return {};
 }
 
 // Warns about the keys of OpenViking's cache section that other keys make ineffective.
@@ -455,6 +478,7 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   if (parsed && sections.contains("log")) parsed = parse_log(sections["log"], options);
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_ragfs_config(has_config, options);
+  if (parsed) parsed = decide_caching(options);
   if (!parsed) return std::unexpected(parsed.error());
   if (options.pathlock.provider == "cache" && !options.has_redis()) {
     if (options.runtime) return bad_value("cache-backed PathLock requires cache.provider=redis");

@@ -1,8 +1,8 @@
 // Options: the configuration of a Client. It is merged from the sections that OpenViking passes to the constructor,
 // from ov.conf (OpenViking's JSON file), and from the YAML file that the environment variable RAGFS_CONFIG names.
 //
-// The YAML file holds the settings that OpenViking's schema would reject, such as the provider "embedded", cache sizes
-// and a shared cache. Mounts are not configured here; mount() creates them.
+// The YAML file holds the settings that OpenViking's schema would reject, such as cache sizes, cache disks and
+// `coordination`. Mounts are not configured here; mount() creates them.
 // Thread-safety: values and pure functions.
 #pragma once
 
@@ -21,10 +21,10 @@
 namespace ragfs::openviking {
 
 struct Options {
-  // Whether the mounts cache files. OpenViking sets it, and RAGFS_CONFIG may override it. `config.cache.enabled` does
-  // not decide this.
+  // Whether the mounts cache files. While parse_options() runs, whether OpenViking keeps files in its own provider.
   bool cache_enabled = false;
-  Config config;  // its mounts and pathlock sections are not used
+  bool cache_refused = false;  // the user has written `enabled: false`
+  Config config;               // its mounts and pathlock sections are not used
   // Upstream's defaults differ from those of config.pathlock, which the module ignores.
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
   std::optional<LogConfig> log;  // destination of warnings (module_log.h)

@@ -13,6 +13,7 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
@@ -25,15 +26,13 @@ constexpr int64_t kTimeoutMs = 1'000;
 Result<void> reject_unused_parameters(const Config& config) {
   constexpr std::string_view kPrefix = "storage.agfs.cache.";
   const CacheConfig& cache = config.cache;
-  // The loader requires a TTL with these settings.
-  const bool needs_ttl = cache.mooncake.may_resurrect || !cache.mooncake.ssd_dir.empty();
   for (const std::string& path : changed_keys(config)) {
     const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
     // These settings belong to RAGFS's Redis provider. RedisCommands sends OpenViking's keys and commands unchanged.
     const bool is_coherence_setting = key == "redis.key_prefix" || key == "redis.hash_tag" ||
                                       key == "redis.default_ttl_seconds" || key == "redis.read_from_replica" ||
                                       key.starts_with("redis.wait_");
-    if (key == "provider" || key == "operation_timeout_ms" || (key == "default_ttl_seconds" && needs_ttl)) continue;
+    if (key == "provider" || key == "operation_timeout_ms") continue;
     if (key.starts_with(cache.provider + ".") && !is_coherence_setting) continue;
     return fail(ErrorCode::config,
                 fmt::format("cache.params: {} has no effect in this library; remove it (docs/openviking.md)", key));
@@ -103,7 +102,10 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   if (!provider) return std::unexpected(std::move(provider.error()));
   // Engines get no salt, because all processes that share one must use the same keys.
   const bool has_disks = cache.provider == "embedded" && !cache.embedded.disk.directories.empty();
-  std::string salt = has_disks ? disk_key_salt((*provider)->incarnation(), StateDir(settings.state_dir)) : "";
+  std::string salt;
+  if (has_disks) {
+    salt = disk_key_salt(static_cast<EmbeddedProvider&>(**provider).incarnation(), StateDir(settings.state_dir));
+  }
   return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms, std::move(salt));
 }
 

@@ -57,5 +57,5 @@ def _install_on_request(has_cache: bool) -> None:
     if has_cache:
         install()
     else:
-        _log.warning("RAGFS_INLINE_HITS has no effect on a client without a cache. Enable storage.agfs.cache in the "
-                     "file that RAGFS_CONFIG names.")
+        _log.warning("RAGFS_INLINE_HITS has no effect on a client without a cache. Check RAGFS_CACHE and "
+                     "the key cache.enabled.")

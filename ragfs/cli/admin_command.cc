@@ -107,6 +107,14 @@ Error unexpected_result(const std::exception& error) {
   return {ErrorCode::serialization, fmt::format("unexpected reply; do the versions of RAGFS differ? {}", error.what())};
 }
 
+void print_coordination(Console& console, const Json& coordination) {
+  for (const auto& [mount, status] : coordination.items()) {
+    const std::string reason = console.name(status.at("reason").get<std::string>());
+    console.line(fmt::format("mode        {} for {}{}{}", console.name(status.at("mode").get<std::string>()),
+                             console.name(mount), reason.empty() ? "" : ": ", reason));
+  }
+}
+
 ExitCode run_admin_command(Session& session, const AdminCommand& command, const Json& arguments) {
   Console& console = session.console();
   // JSON would replace the invalid bytes, and the command would then succeed on another name.

@@ -37,4 +37,7 @@ ExitCode run_admin_command(Session& session, const AdminCommand& command, const 
 // Returns the error for a result that lacks a member or has one of the wrong type.
 Error unexpected_result(const std::exception& error);
 
+// Prints one line for each mount in the member "coordination" of a result.
+void print_coordination(Console& console, const Json& coordination);
+
 }  // namespace ragfs::cli

@@ -23,12 +23,9 @@ struct AdminArguments {
 
 void add_cache_maintenance_commands(CLI::App& cache, Session& session, const AddSubcommand& add) {
   const auto values = std::make_shared<AdminArguments>();
-  add(cache, "new-epoch", "invalidate all cached objects, including those of earlier runs",
+  add(cache, "new-epoch", "invalidate all cached objects, in all processes of the tree",
       "examples:\n  ragfs -c ragfs.yaml cache new-epoch\nRun this after restoring a backup.",
       [&session] { return run_cache_new_epoch(session); });
-  add(cache, "rejoin", "resume caching after another writer was detected",
-      "examples:\n  ragfs -c ragfs.yaml cache rejoin\nStop the other writer first.",
-      [&session] { return run_cache_rejoin(session); });
   auto* verify = add(cache, "verify", "compare cached objects with the backends",
                      "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
                      "exit code 1: some objects differed and have been invalidated",

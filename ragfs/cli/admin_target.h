@@ -27,7 +27,7 @@ struct AdminTarget {
   int64_t pid = 0;
   std::string program;
   std::string socket_path;
-  bool lacks_cache = false;  // it has no cache, or another process owns the cache
+  bool lacks_cache = false;  // it has no cache, or its provider could not be started
 
   bool is_local_process() const { return pid != 0; }
   // Returns "process 123 (ragfs serve)".

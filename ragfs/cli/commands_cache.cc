@@ -42,9 +42,8 @@ void print_cache_stats(Console& console, const Json& stats) {
                (stats.at("on") == true ? console.styled(Style::good, "on") : console.styled(Style::warn, "off")));
   const std::string provider = text_in(console, stats, "provider");
   console.line(fmt::format("provider    {} (breaker {})", provider, text_in(console, stats, "state")));
-  const std::string reason = text_in(console, stats, "availability_reason");
-  console.line(fmt::format("status      {}{}{}", text_in(console, stats, "availability"),
-                           stats.at("warm") == true ? ", warm start" : "", reason.empty() ? "" : ": " + reason));
+  console.line("status      " + text_in(console, stats, "availability"));
+  print_coordination(console, stats.at("coordination"));
   const uint64_t hits = count_in(stats, "hits");
   const uint64_t lookups = hits + count_in(stats, "misses");
   console.line(lookups == 0 ? std::string("hit rate    - (no lookups yet)")
@@ -136,10 +135,6 @@ ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
 
 ExitCode run_cache_new_epoch(Session& session) {
   return run_admin_command(session, cache_command("new-epoch", /*works_offline=*/true), Json::object());
-}
-
-ExitCode run_cache_rejoin(Session& session) {
-  return run_admin_command(session, cache_command("rejoin", /*works_offline=*/false), Json::object());
 }
 
 ExitCode run_cache_verify(Session& session, const std::string& raw_path) {

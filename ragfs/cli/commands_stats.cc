@@ -48,6 +48,7 @@ Json summarize_status(const Json& before, const Json& now) {
           {"p50_ns", quantile(0.5)},
           {"p99_ns", quantile(0.99)},
           {"backend_requests_per_second", per_second("/backend/requests")},
+          {"coordination", now.at("cache").at("coordination")},
           {"tiers", now.at("tiers")}};
 }
 
@@ -87,6 +88,7 @@ void print_summary(Console& console, const Json& summary) {
                    : fmt::format("latency     p50 < {}, p99 < {}", latency_text(summary.at("p50_ns")),
                                  latency_text(summary.at("p99_ns"))));
   console.line(fmt::format("backend     {} requests per second", rate_text(summary.at("backend_requests_per_second"))));
+  print_coordination(console, summary.at("coordination"));
   for (const Json& tier : summary.at("tiers")) {
     const auto text = [&](const char* name) { return console.name(tier.at(name).get<std::string>()); };
     const auto number = [&](const char* name) { return tier.at(name).get<uint64_t>(); };

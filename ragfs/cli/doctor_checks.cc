@@ -29,6 +29,12 @@ Finding failure_finding(std::string subject, const Error& error, std::string hin
   return {std::move(subject), error.text(), std::move(hint), exit_code_of(error.code)};
 }
 
+std::string caching_text(const CacheReport& cache, const MountStatus& mount) {
+  const auto found = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
+  if (found == cache.mounts.end() || !found->coordination) return "not cached";
+  return fmt::format("cached, coordination mode {}", mode_name(found->coordination->mode));
+}
+
 Finding check_mount(Instance& instance, const MountStatus& mount) {
   const std::string subject = "mount " + mount.path;
   const auto path = Path::parse(mount.path);
@@ -43,7 +49,7 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   return {subject,
           fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
                       format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
-                      mount.cached ? "cached" : "not cached")};
+                      caching_text(instance.cache_report(), mount))};
 }
 
 Finding check_provider(Instance& instance) {
@@ -79,7 +85,7 @@ void check_disks(const Instance& instance, std::vector<Finding>& findings) {
   for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
     // The provider's warnings cover a drained disk, and one that belongs to a running server.
     const ComponentHealth health = disk_health(disk);
-    if (!health.is_problem() || disk.reason.contains("in use by another process")) continue;
+    if (!health.is_problem()) continue;
     findings.push_back({health.subject(), health.cause(),
                         "mount or replace the disk, or remove it from the configuration", ExitCode::cache});
   }
@@ -140,12 +146,10 @@ void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] 
   }
 }
 
-// `is_guest`: `cache.shared` was set by check_new_instance(), not by the user.
-void check_instance(Instance& instance, std::vector<Finding>& findings, bool is_guest = false) {
+void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
-    if (is_guest && warning.contains("other processes write it too")) continue;
     findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
@@ -161,18 +165,10 @@ void check_instance(Instance& instance, std::vector<Finding>& findings, bool is_
   check_disks(instance, findings);
 }
 
-bool uses_remote_cache(const CacheConfig& cache) {
-  return cache.enabled && cache.provider != "embedded" && cache.provider != "disabled";
-}
-
-// Opens a remote cache as `shared`, which claims no epoch. A claim would supersede a running server. The writer lock
-// does not prevent that if the server has `revalidate_ms` or runs on another host.
-void check_new_instance(Config config, std::vector<Finding>& findings) {
-  const bool is_guest = uses_remote_cache(config.cache) && !config.cache.shared;
-  if (is_guest) config.cache.shared = true;
+void check_new_instance(const Config& config, std::vector<Finding>& findings) {
   const auto instance = Instance::open(config);
   if (!instance) return findings.push_back(failure_finding("start", instance.error()));
-  check_instance(**instance, findings, is_guest);
+  check_instance(**instance, findings);
 }
 
 Finding check_module() {
@@ -230,13 +226,12 @@ void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
   config.mounts.clear();
   config.mounts_come_later = true;
   config.encryption = {};
-  config.cache.shared = true;  // without the writer lock, claiming an epoch would supersede a running server
 }
 
 void check_openviking_storage(Config config, std::vector<Finding>& findings) {
   if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
   skip_unavailable_storage(config, findings);
-  if (check_backends(config, findings)) check_new_instance(std::move(config), findings);
+  if (check_backends(config, findings)) check_new_instance(config, findings);
 }
 
 // Also true if the file is invalid.
@@ -271,18 +266,18 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
   check_server_start(*config, is_served, findings);
   const bool may_open_cache = check_cache_settings(*config, findings);
   if (!check_backends(*config, findings) || !may_open_cache) return findings;
-  if (is_served || (uses_remote_cache(config->cache) && !session.in_shell())) {
-    check_new_instance(*config, findings);
-  } else {
-    const Result<Instance*> instance = session.instance();
-    if (instance) check_instance(**instance, findings);
-    if (!instance) findings.push_back(failure_finding("start", instance.error()));
-  }
+  session.set_long_running();  // so that the directory watcher is checked too
+  const Result<Instance*> instance = session.instance();
+  if (instance) check_instance(**instance, findings);
+  if (!instance) findings.push_back(failure_finding("start", instance.error()));
   return findings;
 }
 
 Finding finding_of(const ComponentHealth& component) {
-  if (component.state == HealthState::ok) return {component.subject(), "works"};
+  if (component.state == HealthState::ok) {
+    return {component.subject(),
+            component.coordination.empty() ? "works" : "works; coordination mode " + component.coordination};
+  }
   if (component.state == HealthState::degraded) {
     return {component.subject(), "warning: " + component.cause(), component.hint};
   }

@@ -24,7 +24,7 @@ constexpr ExitCodeRow kExitCodeRows[] = {
     {ExitCode::negative, "negative", "Not found, no match, or a failed check."},
     {ExitCode::usage, "usage", "Invalid command line, path or pattern."},
     {ExitCode::config, "config", "The configuration file is missing or invalid."},
-    {ExitCode::permission, "permission", "Permission denied, or the tree is read-only for this process."},
+    {ExitCode::permission, "permission", "Permission denied, or the storage is read-only."},
     {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
     {ExitCode::cache, "cache", "The cache is unusable, no process is running, or a strict cache update failed."},
     {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},

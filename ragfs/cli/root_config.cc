@@ -10,7 +10,6 @@
 #include <cstring>
 #include <map>
 
-#include "ragfs/base/hash.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/cli/host_directory.h"
 #include "ragfs/cli/text.h"
@@ -163,11 +162,6 @@ Result<void> use_redis(const std::string& text, Config& config) {
   redis.given_password = url->password.empty() ? environment_value("REDISCLI_AUTH") : url->password;
   // As in redis-cli, a single word before the '@' is the password.
   if (redis.given_password.empty()) std::swap(redis.username, redis.given_password);
-  // Processes with one namespace displace each other's entries, so each tree gets its own.
-  const MountConfig& mount = config.mounts.front();
-  const std::string tree = fmt::format("{}\n{}\n{}\n{}\n{}\n{}\n{}", mount.local_dir, mount.s3.bucket, mount.s3.prefix,
-                                       mount.sql.db_path, mount.sql.host, mount.sql.port, mount.sql.database);
-  config.cache.name_space = fmt::format("root-{:016x}", hash64(tree));
   return {};
 }
 

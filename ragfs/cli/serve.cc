@@ -13,6 +13,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/log.h"
+#include "ragfs/base/log_value.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
@@ -86,6 +87,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   const sigset_t signals = signal_set({SIGTERM, SIGINT, SIGHUP});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   Console& console = session.console();
+  session.set_long_running();
   auto instance = session.instance();
   if (!instance) return console.report("serve", instance.error());
   Log& log = *(*instance)->log();
@@ -102,6 +104,11 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   for (const std::string& warning : (*instance)->warnings()) log.write(LogLevel::warn, warning);
   if (!config.server.read_only) {
     for (const std::string& warning : (*instance)->backend_warnings()) log.write(LogLevel::warn, warning);
+  }
+  for (const CacheMountReport& mount : (*instance)->cache_report().mounts) {
+    if (!mount.coordination) continue;
+    log.write(LogLevel::info, fmt::format("action=coordination mount={} mode={}", log_value(mount.path),
+                                          mode_name(mount.coordination->mode)));
   }
   log.write(LogLevel::info,
             fmt::format("action=server_started url={} version={} pid={}", (*server)->url(), RAGFS_VERSION, ::getpid()));

@@ -49,6 +49,8 @@ class Session {
   // True inside `ragfs shell`: commands share the Instance and its cache.
   bool in_shell() const { return in_shell_; }
   void set_in_shell() { in_shell_ = true; }
+  // Call it before instance(). Only a shell and a long-running command watch local directories for changes.
+  void set_long_running() { is_long_running_ = true; }
 
   // Returns the configuration file or --root without its password, for messages.
   std::string source() const;
@@ -76,6 +78,7 @@ class Session {
   const std::string program_;
   GlobalOptions options_;
   bool in_shell_ = false;
+  bool is_long_running_ = false;
   bool warnings_reported_ = false;
   mutable std::optional<Result<Config>> piped_config_;  // a pipe can be read only once
   std::unique_ptr<Instance> instance_;

@@ -26,7 +26,10 @@ class Validator {
     check_features();
     check_mounts();
     check_cache();
-    check_redis();
+    check_redis(config_.cache.redis, kCachePrefix + "redis.");
+    if (const RedisSection& redis = config_.cache.coordination.redis; !redis.endpoints.empty()) {
+      check_redis(redis, kCachePrefix + "coordination.redis.");
+    }
     check_engines();
     check_dynamic();
     check_secret_source("storage.agfs.encryption.root_key_env", config_.encryption.root_key_env,
@@ -59,6 +62,9 @@ class Validator {
       if (mount.queue.in_redis) require(feature::kRedis, field + ".queue.in_redis");
     }
     if (config_.cache.enabled && config_.cache.provider == "redis") require(feature::kRedis, kCachePrefix + "provider");
+    if (!config_.cache.coordination.redis.endpoints.empty()) {
+      require(feature::kRedis, kCachePrefix + "coordination.redis");
+    }
     if (config_.pathlock.provider == "cache") require(feature::kRedis, "storage.agfs.pathlock.provider");
     if (config_.server != ServerConfig()) require(feature::kServer, "server");
     if (!config_.python.metrics_listen.empty()) require(feature::kServer, "python.metrics_listen");
@@ -192,40 +198,33 @@ class Validator {
     }
   }
 
-  void check_redis() {
-    const RedisSection& redis = config_.cache.redis;
-    check_secret_source(kCachePrefix + "redis.password_env", redis.password_env, redis.password_file);
-    check_secret_source(kCachePrefix + "redis.sentinel_password_env", redis.sentinel_password_env,
-                        redis.sentinel_password_file);
-    if (redis.endpoints.empty()) add_problem(kCachePrefix + "redis.endpoints", "is empty; add at least one server");
+  void check_redis(const RedisSection& redis, const std::string& field) {
+    check_secret_source(field + "password_env", redis.password_env, redis.password_file);
+    check_secret_source(field + "sentinel_password_env", redis.sentinel_password_env, redis.sentinel_password_file);
+    if (redis.endpoints.empty()) add_problem(field + "endpoints", "is empty; add at least one server");
     bool tls = false;
     for (const std::string& endpoint : redis.endpoints) {
       tls = tls || endpoint.starts_with("rediss://");
       if (endpoint.find('@') != std::string::npos) {
-        add_problem(kCachePrefix + "redis.endpoints",
-                    "contains a user or password; use username and password_env instead");
+        add_problem(field + "endpoints", "contains a user or password; use username and password_env instead");
       } else if (const auto parsed = ragfs::redis::Endpoint::parse(endpoint); !parsed) {
-        add_problem(kCachePrefix + "redis.endpoints", parsed.error().message);
+        add_problem(field + "endpoints", parsed.error().message);
       }
     }
     if (redis.tls_insecure_skip_verify && !tls) {
-      add_problem(kCachePrefix + "redis.tls_insecure_skip_verify", "true needs rediss:// endpoints");
+      add_problem(field + "tls_insecure_skip_verify", "true needs rediss:// endpoints");
     }
     if (redis.tls_cert_file.empty() != redis.tls_key_file.empty()) {
-      add_problem(kCachePrefix + "redis.tls_cert_file", "must be set together with tls_key_file");
+      add_problem(field + "tls_cert_file", "must be set together with tls_key_file");
     }
     if (redis.mode == "cluster" && redis.read_from_replica) {
-      add_problem(kCachePrefix + "redis.read_from_replica", "true is not supported in mode cluster");
-    }
-    if (redis.read_from_replica && config_.cache.effective_ttl_seconds() == 0) {
-      add_problem(kCachePrefix + "redis.read_from_replica",
-                  "true needs default_ttl_seconds, which limits how long invalidation records are kept");
+      add_problem(field + "read_from_replica", "true is not supported in mode cluster");
     }
     if (redis.mode == "sentinel" && redis.master_name.empty()) {
-      add_problem(kCachePrefix + "redis.master_name", "is missing; mode sentinel needs it");
+      add_problem(field + "master_name", "is missing; mode sentinel needs it");
     }
     if (redis.mode == "cluster" && redis.db != 0) {
-      add_problem(kCachePrefix + "redis.db", fmt::format("{} is not allowed; a cluster has database 0 only", redis.db));
+      add_problem(field + "db", fmt::format("{} is not allowed; a cluster has database 0 only", redis.db));
     }
   }
 
@@ -250,12 +249,6 @@ class Validator {
           kCachePrefix + "mooncake.global_segment_size",
           fmt::format("{} is not allowed; 0 (none) or at least 16MiB is expected", mooncake.global_segment_size));
     }
-    // An erased object can reappear from a Mooncake SSD, so its invalidation record is kept until the object expires.
-    const bool may_resurrect = mooncake.may_resurrect || !mooncake.ssd_dir.empty();
-    if (may_resurrect && config_.cache.default_ttl_seconds == 0) {
-      add_problem(kCachePrefix + (mooncake.may_resurrect ? "mooncake.may_resurrect" : "mooncake.ssd_dir"),
-                  "needs default_ttl_seconds, which limits how long invalidation records are kept");
-    }
     if (!mooncake.ssd_dir.empty() && mooncake.client != "wheel") {
       add_problem(kCachePrefix + "mooncake.ssd_dir",
                   "needs client: wheel, because the C API of client: library cannot unmount a failed disk");
@@ -279,10 +272,6 @@ class Validator {
     if (cache.provider != "dynamic" || !cache.enabled) return;
     if (cache.dynamic.library.empty()) {
       add_problem(kCachePrefix + "dynamic.library", "is missing; provider dynamic needs the path of a library");
-    }
-    if (cache.default_ttl_seconds == 0) {
-      add_problem(kCachePrefix + "provider",
-                  "dynamic needs default_ttl_seconds, which limits how long invalidation records are kept");
     }
   }
 
@@ -319,6 +308,11 @@ int64_t CacheConfig::effective_operation_timeout_ms() const {
 
 int64_t CacheConfig::effective_ttl_seconds() const {
   return provider == "redis" ? redis.default_ttl_seconds.value_or(default_ttl_seconds) : default_ttl_seconds;
+}
+
+const RedisSection* CacheConfig::coordination_redis() const {
+  if (!coordination.redis.endpoints.empty()) return &coordination.redis;
+  return provider == "redis" && custom_provider == nullptr ? &redis : nullptr;
 }
 
 uint64_t EmbeddedSection::effective_dram_bytes(uint64_t limit_bytes) const {
@@ -358,7 +352,6 @@ Config Config::for_root(const std::string& directory) {
   mount.path = "/";
   mount.type = "localfs";
   mount.local_dir = directory;
-  mount.revalidate_ms = 1000;  // other programs may edit this directory
   config.mounts.push_back(std::move(mount));
   return config;
 }

@@ -59,10 +59,6 @@ const Section& mooncake_fields() {
               .help("Existing directory to which the segment of this process offloads objects. Offloading must be "
                     "enabled on the master. Empty: no offloading.")
               .is_host_path(),
-          field("may_resurrect", &MooncakeSection::may_resurrect)
-              .help("Set this if any segment of the cluster offloads to an SSD, where deleted objects can reappear. "
-                    "Each invalidation record is then kept until the deleted object has expired (default_ttl_seconds). "
-                    "Implied by ssd_dir."),
           field("environment", &MooncakeSection::environment).help(kEnvironmentHelp),
       },
       {}};

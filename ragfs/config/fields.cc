@@ -44,14 +44,9 @@ const Section& mount_fields() {
           field("encrypted", &MountConfig::encrypted)
               .help("Encrypt the files of this mount if `storage.agfs.encryption` names a root key."),
           field("revalidate_ms", &MountConfig::revalidate_ms)
-              .help("Revalidate cached objects older than this against the backend. Use it for storage that other "
-                    "programs also change. 0: all changes go through this process.")
-              .range(0, kDayMs, "ms"),
-          field("warm", &MountConfig::warm)
-              .help("How to treat objects cached by earlier runs. `verify`: compare each file's version with the "
-                    "backend once, in case it changed while RAGFS was stopped. `trust`: serve them unchecked, which is "
-                    "safe only if every writer in between used the same `state_dir`.")
-              .one_of({"verify", "trust"}),
+              .help("Revalidate cached objects of this age against the backend. This is how long a change made outside "
+                    "RAGFS may stay unnoticed. In a local directory, inotify normally reports it at once.")
+              .range(1, kDayMs, "ms"),
           field("cached_walks", &MountConfig::cached_walks)
               .help("Run `tree` and `glob` on cached listings instead of in the backend. The results are the same."),
           field("cached_grep", &MountConfig::cached_grep)
@@ -113,8 +108,8 @@ const Section& disk_fields() {
       "Disk tier: stores objects evicted from memory, and keeps the whole cache across a clean restart.",
       {
           field("directories", &DiskSection::directories)
-              .help("Existing, initially empty directories, one per disk, used only by this process. An unusable "
-                    "directory is skipped with a warning. Empty: no disk tier.")
+              .help("Existing, initially empty directories, one per disk. One process uses a directory at a time. An "
+                    "unusable directory is skipped with a warning. Empty: no disk tier.")
               .is_host_path(),
           field("capacity_bytes", &DiskSection::capacity_bytes)
               .help("Disk space per directory; at least four times bucket_bytes.")
@@ -241,8 +236,8 @@ std::vector<Field> redis_main_fields() {
           .help("A pipeline is sent when its commands reach this size.")
           .range(1024, 1 << 30),
       field("read_from_replica", &RedisSection::read_from_replica)
-          .help("Read from replicas. Because replicas may lag, each invalidation record is then kept until the "
-                "deleted object has expired. Not supported in mode cluster."),
+          .help("Read from replicas. A lagging replica causes misses, but no stale reads. Not supported in mode "
+                "cluster."),
       field("wait_replicas", &RedisSection::wait_replicas)
           .help("Number of replicas that must acknowledge a write (WAIT); 0: none.")
           .range(0, 100),
@@ -262,6 +257,41 @@ const Section& redis_fields() {
     for (Field& f : redis_tls_fields()) s.fields.push_back(std::move(f));
     return s;
   }();
+  return spec;
+}
+
+// The keys of redis_fields() that describe a connection.
+const Section& coordination_redis_fields() {
+  static const Section spec = [] {
+    Section s = redis_fields();
+    s.description =
+        "The Redis or Valkey server that holds the invalidation log. All hosts must name the same one. Without "
+        "`endpoints`, the server of `cache.redis` is used if the cache or the path locks are kept there.";
+    std::erase_if(s.fields, [](const Field& f) {
+      return f.name.starts_with("wait_") || f.name.starts_with("max_batch_") || f.name == "hash_tag" ||
+             f.name == "pool_size" || f.name == "command_timeout_ms" || f.name == "default_ttl_seconds" ||
+             f.name == "read_from_replica";
+    });
+    return s;
+  }();
+  return spec;
+}
+
+const Section& coordination_fields() {
+  static const Section spec{
+      "How processes on several hosts announce their mutations of an S3, PostgreSQL or MariaDB tree to each other "
+      "(docs/consistency.md). It also applies while the cache is off. Processes on one host need no settings.",
+      {
+          field("read_lease_ms", &CoordinationSection::read_lease_ms)
+              .help("How long one poll of the log in Redis covers reads. Every write lasts at least this long. It "
+                    "should exceed twice the round trip to Redis.")
+              .range(1, 1000, "ms"),
+          field("single_host", &CoordinationSection::single_host)
+              .help("Declares that only this host writes the tree. Hits then need no revalidation even if the backend "
+                    "cannot store the epoch record."),
+          section("redis", &CoordinationSection::redis, coordination_redis_fields()),
+      },
+      {}};
   return spec;
 }
 
@@ -345,23 +375,22 @@ const Section& cache_fields() {
         field("sdk_concurrency", &CacheConfig::sdk_concurrency)
             .help("Maximum number of concurrent calls into a provider's SDK.")
             .range(1, 1024),
-        field("namespace", &CacheConfig::name_space)
-            .help("Separates deployments that share a provider. A namespace has one writing process.")
-            .not_empty(),
+        field("namespace", &CacheConfig::name_space).help("Separates deployments that share a provider.").not_empty(),
         field("state_dir", &CacheConfig::state_dir)
-            .help("Directory for the last-writer records and the hot keys. It must not be inside a mounted directory. "
-                  "Empty: $XDG_STATE_HOME/ragfs/NAMESPACE.")
+            .help("Directory for the hot keys and the mount points of cache disks. Processes may share it. It must not "
+                  "be inside a mounted directory. Empty: $XDG_STATE_HOME/ragfs/NAMESPACE.")
             .is_host_path(),
         field("shared", &CacheConfig::shared)
-            .help("Set this if other processes also cache and write the same files. Every read then compares the "
-                  "file's version with the backend."),
+            .help("Compare the version of every hit with the backend. Set this if programs other than RAGFS write the "
+                  "files, and `revalidate_ms` is not enough."),
         field("inherited", &CacheConfig::inherited)
-            .help("How to treat objects from an earlier epoch. `verify`: compare each file's version with the backend "
-                  "once. `discard`: read the file again.")
+            .help("How to treat objects from before a start or an epoch change. `verify`: compare each file's version "
+                  "with the backend once. `discard`: read the file again.")
             .one_of({"verify", "discard"}),
     };
     for (Field& f : cache_limit_fields()) s.fields.push_back(std::move(f));
     for (Field& f : cache_policy_fields()) s.fields.push_back(std::move(f));
+    s.fields.push_back(section("coordination", &CacheConfig::coordination, coordination_fields()));
     s.fields.push_back(section("embedded", &CacheConfig::embedded, embedded_fields()));
     s.fields.push_back(section("redis", &CacheConfig::redis, redis_fields()));
     s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
@@ -392,8 +421,9 @@ const Section& pathlock_fields() {
       "User-visible path locks.",
       {
           field("provider", &PathLockConfig::provider)
-              .help("Where locks are kept. memory: in this process only. filesystem: in lock files in the mounts. "
-                    "cache: in the server of cache.redis. All processes must use the same provider.")
+              .help("Where locks are kept. memory: in this process only; the backend orders the writes of "
+                    "different processes. filesystem: in lock files in the mounts. cache: in the server of "
+                    "cache.redis. All processes must use the same provider.")
               .one_of({"memory", "filesystem", "cache"}),
           field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
               .help("How long an operation waits for a lock; 0: fail immediately.")

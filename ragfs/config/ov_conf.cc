@@ -207,8 +207,8 @@ class Translator {
     const Node* cachefs = find_key(agfs_, "cachefs");
     const Node* backend = find_key(cachefs, "backend");
     const bool enabled = read_choice(backend, "storage.agfs.cachefs.backend", {"local", "cache"}, "local") == "cache";
+    // Without OpenViking's provider, files are cached in the embedded one.
     Node out = empty_section(cachefs == nullptr ? root_.line : cachefs->line);
-    put(out, "enabled", scalar(enabled ? "true" : "false", out.line, "storage.agfs.cachefs.backend"));
     const Node* name_space = find_key(cachefs, "namespace");
     std::string name_space_origin = "storage.agfs.cachefs.namespace";
     if (name_space == nullptr) {
@@ -222,17 +222,11 @@ class Translator {
     }
     if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
     if (enabled) add_provider(out);
-    // Each of OpenViking's worker processes caches and writes the same files.
-    const Node* workers = find_non_null(root_.find("server"), "workers");
-    if (workers != nullptr && has_several_workers(workers->text)) {
-      put(out, "shared", scalar("true", workers->line, "server.workers"));
-    }
     // Warn about a `cache` section that neither files, queues nor locks use.
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
       if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
           !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {
-        report_.add_warning(unused->line, "cache",
-                            "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
+        report_.add_warning(unused->line, "cache", "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
       }
     }
     return out;
@@ -450,8 +444,6 @@ std::optional<bool> parse_ov_boolean(std::string_view text) {
   }
   return std::nullopt;
 }
-
-bool has_several_workers(const std::string& text) { return std::strtod(text.c_str(), nullptr) > 1; }
 
 Node translate_ov_conf(const Node& root, ParseReport& report) { return Translator(root, report).run(); }
 

@@ -4,7 +4,7 @@
 // ov.conf in openviking/client/options.cc.
 //
 // Reads service_name, cache, encryption, storage.workspace, storage.agfs.{backend, s3, cachefs, pathlock},
-// server.workers and log.level, and ignores the sections that concern only OpenViking. A value that is translated to
+// and log.level, and ignores the sections that concern only OpenViking. A value that is translated to
 // another key keeps its line and key name from ov.conf (Node::origin), so that errors refer to the operator's file.
 // Thread safety: may be called from any thread.
 #pragma once
@@ -29,9 +29,6 @@ std::string expand_variables(std::string_view text);
 // Converts the text of a JSON boolean, number or string to a boolean as OpenViking (pydantic) does: 1, "yes" and "on"
 // are also true. Returns nothing if OpenViking rejects the value.
 std::optional<bool> parse_ov_boolean(std::string_view text);
-
-// Returns whether server.workers, given as the text of a JSON number or string, is above 1.
-bool has_several_workers(const std::string& text);
 
 // Adds errors and warnings to `report`. After an error, the result contains only the parts that could be translated.
 Node translate_ov_conf(const Node& root, ParseReport& report);

@@ -16,7 +16,6 @@ class CacheMerger {
       return;
     }
     merge("namespace", out_.name_space, openviking_.name_space);
-    merge("shared", out_.shared, openviking_.shared);
     merge("max_file_size_bytes", out_.max_file_size_bytes, openviking_.max_file_size_bytes);
     // The lists are joined, because a prefix may protect data from being cached.
     out_.bypass_prefixes.insert(out_.bypass_prefixes.end(), openviking_.bypass_prefixes.begin(),

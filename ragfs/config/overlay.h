@@ -3,7 +3,7 @@
 // A file without a cache section leaves OpenViking's settings unchanged. Otherwise:
 // - The cache is on, unless the file sets `enabled: false`.
 // - A key that the file sets takes precedence, except that the two lists of `bypass_prefixes` are joined.
-// - `namespace`, `shared` and `max_file_size_bytes` default to OpenViking's values.
+// - `namespace` and `max_file_size_bytes` default to OpenViking's values.
 // - `provider` defaults to OpenViking's only if OpenViking caches files. It may use its provider just for locks or
 //   queues.
 // - If the resulting provider is the same as OpenViking's, `operation_timeout_ms`, `default_ttl_seconds` and the keys

@@ -33,7 +33,12 @@ class UnusedKeyRules {
     add_provider_rules();
     add_cache_rules();
     prefix_ = "storage.agfs.cache.redis.";
-    add_redis_rules();
+    add_redis_connection_rules(config.cache.redis);
+    add_redis_provider_rules();
+    prefix_ = "storage.agfs.cache.";
+    add_coordination_rules();
+    prefix_ = "storage.agfs.cache.coordination.redis.";
+    add_redis_connection_rules(config.cache.coordination.redis);
     prefix_ = "storage.agfs.cache.";
     add_engine_rules();
     prefix_ = "storage.agfs.pathlock.";
@@ -60,6 +65,23 @@ class UnusedKeyRules {
            std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
   }
 
+  // Without mounts, the program adds them later.
+  bool may_span_hosts() const {
+    return config_.mounts.empty() || std::ranges::any_of(config_.mounts, [](const MountConfig& mount) {
+             return mount.type == "s3fs" || mount.sql.backend != "sqlite";
+           });
+  }
+
+  void add_coordination_rules() {
+    const CacheConfig& cache = config_.cache;
+    unused_if(cache.coordination.redis.endpoints.empty(), {"coordination.redis"}, "without endpoints; set them");
+    const bool may_have_redis = cache.coordination_redis() != nullptr || config_.pathlock.provider == "cache";
+    unused_if(!may_have_redis && !config_.mounts.empty(), {"coordination.read_lease_ms"},
+              "without a Redis server; set coordination.redis.endpoints");
+    unused_if(!may_span_hosts(), {"coordination"}, "without an S3, PostgreSQL or MariaDB mount; add one",
+              RuleKind::disabled);
+  }
+
   void add_provider_rules() {
     const CacheConfig& cache = config_.cache;
     for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong", "dynamic"}) {
@@ -68,14 +90,12 @@ class UnusedKeyRules {
                 fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
     }
     if (cache_is_on()) return;
-    // These keys still have an effect. A process without a cache also takes the writer lock and updates the last-writer
-    // record, so that other processes and later runs do not serve stale entries. An empty element matches no key.
-    const std::vector<std::string_view> used = {"enabled",
-                                                "namespace",
-                                                "state_dir",
-                                                "shared",
-                                                cache.provider == "disabled" ? "provider" : "",
-                                                uses_redis_besides_cache() ? "redis" : ""};
+    // These keys still have an effect, because a process without a cache announces its mutations too. An empty element
+    // matches no key.
+    const bool has_log = cache.coordination_redis() == &cache.redis && may_span_hosts();
+    const std::vector<std::string_view> used = {"enabled", "namespace", "coordination",
+                                                cache.provider == "disabled" || has_log ? "provider" : "",
+                                                uses_redis_besides_cache() || has_log ? "redis" : ""};
     visit_fields(config_section(), &config_, "", [&](const std::string& path, const Field&, const void*) {
       if (!path.starts_with(prefix_)) return;
       const std::string key = path.substr(prefix_.size(), path.find('.', prefix_.size()) - prefix_.size());
@@ -102,8 +122,7 @@ class UnusedKeyRules {
     unused_if(cache.shared && near_cache, {"near_cache_bytes"}, kShared);
   }
 
-  void add_redis_rules() {
-    const RedisSection& redis = config_.cache.redis;
+  void add_redis_connection_rules(const RedisSection& redis) {
     const auto has_no_password = [](const std::string& env, const std::string& file, const std::string& given) {
       return env.empty() && file.empty() && given.empty();
     };
@@ -119,6 +138,10 @@ class UnusedKeyRules {
               {"tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name"},
               "without TLS; use rediss:// endpoints");
     unused_if(redis.tls_insecure_skip_verify, {"tls_ca_file"}, "with `tls_insecure_skip_verify: true`; change that");
+  }
+
+  void add_redis_provider_rules() {
+    const RedisSection& redis = config_.cache.redis;
     unused_if(redis.wait_replicas == 0 && !redis.wait_aof, {"wait_timeout_ms"},
               "without wait_replicas or wait_aof; set one of them");
     unused_if(config_.cache.provider != "redis",
@@ -144,7 +167,7 @@ class UnusedKeyRules {
   }
 
   void add_mount_rules(const MountConfig& mount) {
-    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "warm", "cached_walks", "cached_grep"};
+    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "cached_walks", "cached_grep"};
     const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
     const std::string never_cached = fmt::format("on {}, which is never cached; use another type", mount.type);
     unused_if(control, cache_keys, never_cached);

@@ -20,17 +20,16 @@ std::vector<LockRequest> to_lease_requests(std::span<const PathLockRequest> requ
 
 }  // namespace
 
-PathLocks::State::State(const PathLocksConfig& config, bool in_child)
+PathLocks::State::State(const PathLocksConfig& config)
     : store(config.make_store ? config.make_store() : nullptr),
       files(dynamic_cast<FileLeaseStore*>(store.get())),
-      leases(config.expire_ms, store.get(), in_child ? LeaseManager::LeaseObserver() : config.on_lease) {}
+      leases(config.expire_ms, store.get(), config.on_lease) {}
 
 PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
         // The parent's state is leaked: its mutexes may be locked, its thread is gone, and its leases are not ours.
         state_.store(nullptr);
         std::construct_at(&queue_, PathLockLimits());
-        in_child_ = true;
       }) {}
 
 PathLocks::~PathLocks() { shut_down(); }
@@ -46,7 +45,7 @@ PathLocks::State& PathLocks::state() {
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }
-  auto created = std::make_unique<State>(config_, in_child_);
+  auto created = std::make_unique<State>(config_);
   // If another thread has published its state first, `created` is discarded.
   return state_.compare_exchange_strong(current, created.get()) ? *created.release() : *current;
 }

@@ -30,7 +30,7 @@ struct PathLocksConfig {
   int64_t expire_ms = 30'000;
   // Called once per process. Empty for the provider `memory`.
   std::function<std::unique_ptr<LeaseStore>()> make_store;
-  // Called for each new lease, except in a child of fork().
+  // Called for each new lease.
   LeaseManager::LeaseObserver on_lease;
 };
 
@@ -71,7 +71,7 @@ class PathLocks {
 
  private:
   struct State {
-    State(const PathLocksConfig& config, bool in_child);
+    explicit State(const PathLocksConfig& config);
     const std::unique_ptr<LeaseStore> store;
     FileLeaseStore* const files;  // `store`, if it has that type
     LeaseManager leases;
@@ -81,7 +81,6 @@ class PathLocks {
   const PathLocksConfig config_;
   PathLockTable queue_;
   std::atomic<State*> state_{nullptr};  // owned; created on first use in each process
-  bool in_child_ = false;               // changes only during fork()
   const ForkGuard fork_guard_;
 };
 

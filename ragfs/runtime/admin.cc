@@ -74,14 +74,12 @@ Result<Json> admin_off(const AdminCall& call) {
   return reply_if_done(call.instance.set_cache_on(false), "cache is off");
 }
 
-Result<Json> admin_flush(const AdminCall& call) { return reply_if_done(call.instance.flush_cache(), "cache is empty"); }
+Result<Json> admin_flush(const AdminCall& call) {
+  return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "cache is empty");
+}
 
 Result<Json> admin_new_epoch(const AdminCall& call) {
   return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "started a new epoch");
-}
-
-Result<Json> admin_rejoin(const AdminCall& call) {
-  return reply_if_done(call.instance.rejoin_cache(call.epoch_change_deadline()), "the cache is in use");
 }
 
 Result<Json> admin_invalidate(const AdminCall& call) {
@@ -125,7 +123,7 @@ Result<Json> admin_warm(const AdminCall& call) {
   const auto report = call.instance.warm_cache(call.ctx, *path);
   if (!report) return std::unexpected(report.error());
   // warm_cache() also succeeds while the cache is bypassed, although it then stores nothing.
-  if (call.instance.cache_report().availability != "active") {
+  if (const CacheReport cache = call.instance.cache_report(); cache.availability != "active" || cache.state == "open") {
     return fail_client_safe(ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
   }
   return Json{{"keys", report->keys},   {"cached", report->cached},       {"read", report->read},
@@ -230,7 +228,6 @@ constexpr AdminOperation kAdminOperations[] = {
     {"cache/off", AdminKind::cache_command, admin_off},
     {"cache/flush", AdminKind::cache_command, admin_flush},
     {"cache/new-epoch", AdminKind::cache_command, admin_new_epoch},
-    {"cache/rejoin", AdminKind::cache_command, admin_rejoin},
     {"cache/invalidate", AdminKind::cache_command, admin_invalidate},
     {"cache/verify", AdminKind::cache_command, admin_verify},
     {"cache/warm", AdminKind::cache_command, admin_warm},
@@ -267,8 +264,7 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
   }
   if (found->kind == AdminKind::cache_command && instance_.cache_report().availability == "off") {
     return fail_client_safe(ErrorCode::unavailable,
-                            "this process cannot use the cache; if another process owns it, run the command as the "
-                            "user of that process or with --server, otherwise run `ragfs doctor`");
+                            "the cache provider of this process could not be started; run `ragfs doctor`");
   }
   return found->run({instance_, arguments, ctx, details});
 }

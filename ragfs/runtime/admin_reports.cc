@@ -20,6 +20,21 @@ Json counters_json(const std::vector<std::pair<std::string, uint64_t>>& counters
   return json;
 }
 
+Json coordination_json(const CacheReport& report) {
+  Json json = Json::object();
+  for (const CacheMountReport& mount : report.mounts) {
+    if (!mount.coordination) continue;
+    const CoordinationStatus& status = *mount.coordination;
+    json[mount.path] = {{"mode", mode_name(status.mode)},
+                        {"reason", status.reason},
+                        {"epoch_changes", status.epoch_changes},
+                        {"gaps", status.gaps},
+                        {"polls", status.polls},
+                        {"record_reads", status.record_reads}};
+  }
+  return json;
+}
+
 Json histogram_json(const LatencySnapshot& latency) {
   return {{"count", latency.count}, {"sum_ns", latency.sum_ns}, {"buckets", latency.buckets}};
 }
@@ -92,7 +107,9 @@ Json tiers_json(const Instance& instance, const CacheReport& report, HostDetails
 
 CacheReport with_host_details(CacheReport report, HostDetails details) {
   if (details == HostDetails::shown) return report;
-  report.availability_reason.clear();
+  for (CacheMountReport& mount : report.mounts) {
+    if (mount.coordination) mount.coordination->reason.clear();
+  }
   std::map<std::string, size_t> numbers;
   for (ProviderMetric& metric : report.provider_metrics) {
     for (auto& [name, value] : metric.labels) {
@@ -109,8 +126,7 @@ Json cache_stats_json(const CacheReport& report) {
                {"provider", report.provider},
                {"state", report.state},
                {"availability", report.availability},
-               {"availability_reason", report.availability_reason},
-               {"warm", report.warm},
+               {"coordination", coordination_json(report)},
                {"hits", report.hits},
                {"misses", report.misses},
                {"hit_rate", lookups == 0 ? 0.0 : static_cast<double>(report.hits) / static_cast<double>(lookups)},
@@ -135,7 +151,7 @@ Json cache_stats_json(const CacheReport& report) {
 
 Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHistogram* request_latency,
                  HostDetails details) {
-  const CacheReport report = instance.cache_report();
+  const CacheReport report = with_host_details(instance.cache_report(), details);
   return {{"version", RAGFS_VERSION},
           {"uptime_ms", uptime_ms},
           {"requests", requests_json(instance, request_latency)},
@@ -144,6 +160,7 @@ Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHisto
             {"on", report.on},
             {"provider", report.provider},
             {"availability", report.availability},
+            {"coordination", coordination_json(report)},
             {"hits", report.hits},
             {"misses", report.misses}}},
           {"backend", backend_json(instance, report)},

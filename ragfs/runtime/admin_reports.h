@@ -9,8 +9,8 @@
 
 namespace ragfs {
 
-// With HostDetails::hidden, removes `availability_reason`, and replaces the label values of the provider's metrics that
-// may be host paths or server addresses by numbers. Equal values get equal numbers, so series stay distinct.
+// With HostDetails::hidden, removes the reasons of the modes, and replaces the label values of the provider's metrics
+// that may be host paths or server addresses by numbers. Equal values get equal numbers, so series stay distinct.
 CacheReport with_host_details(CacheReport report, HostDetails details);
 
 Json cache_stats_json(const CacheReport& report);

@@ -3,24 +3,22 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <filesystem>
 #include <initializer_list>
+#include <nlohmann/json.hpp>
 
-#include "ragfs/backends/local/local_identity.h"
-#include "ragfs/backends/s3/s3_config.h"
-#include "ragfs/base/features.h"
-#include "ragfs/base/fork_guard.h"
-#include "ragfs/base/hash.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
-#include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/json/json.h"
+#include "ragfs/runtime/cached_mount.h"
 #include "ragfs/runtime/process_cache.h"
+#include "ragfs/runtime/tree_watch.h"
 
 namespace ragfs {
 namespace {
+
+constexpr int64_t kUnwatchedRevalidateMs = 1'000;
 
 CachePolicyConfig policy_config(const CacheConfig& cache) {
   CachePolicyConfig out;
@@ -44,54 +42,62 @@ const char* breaker_state_name(BreakerState state) {
     case BreakerState::closed: return "closed";
     case BreakerState::open: return "open";
     case BreakerState::probing: return "probing";
-    case BreakerState::detached: return "detached";
   }
   return "closed";
 }
 
-// Sets the fields of `use` that the writer lock needs (identity_lock.h). `enclosing` receives the identities of the
-// parent directories or shorter S3 prefixes. Another process may mount one of those and reach the same files, so its
-// lock must conflict with this mount's. `directories` receives the local directories on which the lock is set.
-void add_location(const OpenedMount& mount, BackendUse& use) {
-  const MountConfig& config = *mount.config;
-  std::error_code error;
-  if (config.type == "localfs") {
-    const std::string& configured_dir = mount.location.identity.empty() ? config.local_dir : mount.location.local_dir;
-    const std::string resolved = std::filesystem::canonical(configured_dir, error);
-    const std::string& directory = use.directories[hash64(use.identity)] = error ? configured_dir : resolved;
-    for (const EnclosingDirectory& outer : enclosing_directories(directory)) {
-      use.enclosing.push_back(hash64(outer.identity));
-      if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
-    }
-    // A local identity includes the directory's birth time. A process without statx(2) cannot read that time, and so
-    // computes another identity. Treat it as an enclosing identity, so that the two processes' locks still conflict.
-    if (const std::string alias = identity_without_birth_time(use.identity); alias != use.identity) {
-      use.enclosing.push_back(hash64(alias));
-      use.directories[use.enclosing.back()] = directory;
-    }
+// Only the Redis provider can be opened a second time. An engine's SDK or a program's own provider may have lost its
+// threads, so a child uses its own memory instead. No entry's validity depends on the provider.
+Config config_for_child(Config config) {
+  CacheConfig& cache = config.cache;
+  if (cache.custom_provider != nullptr || (cache.provider != "redis" && cache.provider != "disabled")) {
+    cache.provider = "embedded";
+    cache.custom_provider = nullptr;
   }
-  // Set the writer lock on the database's directory, not on the file. Closing any descriptor of the file would release
-  // the POSIX locks that SQLite holds on it.
-  if (config.type == "sqlfs" && use.identity.starts_with("sqlite:") && !use.process_local) {
-    use.directories[hash64(use.identity)] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
-  }
-  if constexpr (feature::kS3.built) {
-    if (config.type != "s3fs") return;
-    const std::vector<std::string> prefixes = s3::storage_prefixes(use.identity);
-    for (const std::string& prefix : prefixes) use.enclosing.push_back(hash64(prefix));
-    use.storage_hash = use.enclosing.back();
-    use.enclosing.pop_back();
-  }
+  cache.embedded.disk = {};  // the directories belong to the parent
+  cache.warm_on_start = false;
+  return config;
 }
 
-BackendUse describe_backend(const OpenedMount& mount) {
-  const FileSystemTraits& traits = mount.backend->traits();
-  BackendUse use{.identity = mount.location.identity.empty() ? traits.identity : mount.location.identity,
-                 .process_local = traits.process_local,
-                 .cached = mount.config->cache && !traits.control && !traits.identity.empty(),
-                 .changes_outside = mount.config->revalidate_ms > 0};
-  add_location(mount, use);
-  return use;
+// Grants no log, so that reads revalidate and mutations fail.
+class FailedLogSource final : public LogSource {
+ public:
+  explicit FailedLogSource(Error error) : error_(std::move(error)) {}
+  Result<LogGrant> acquire(LogNeed, uint64_t, Deadline) override { return std::unexpected(error_); }
+
+ private:
+  const Error error_;
+};
+
+// Logs the changes of a tree's mode, once its first mount is complete.
+class ModeLog {
+ public:
+  ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
+
+  void start(bool has_warned) {
+    has_warned_ = has_warned;
+    is_started_ = true;
+  }
+  // A recovery is a warning too, so that it appears in every log that shows the degraded state.
+  void write(const CoordinationStatus& status) {
+    if (!is_started_) return;
+    const bool revalidates = status.mode == CoordinationMode::revalidate;
+    log_->write_rate_limited(
+        has_warned_.exchange(revalidates) || revalidates ? LogLevel::warn : LogLevel::info,
+        fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
+                    revalidates ? " reason=" + dump(Json(status.reason)) : ""));
+  }
+
+ private:
+  const std::shared_ptr<Log> log_;
+  const std::string mount_;
+  std::atomic<bool> is_started_{false};
+  std::atomic<bool> has_warned_{false};
+};
+
+// The first scan of a large local tree is no reason for a warning.
+bool needs_warning(const CoordinationStatus& status) {
+  return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned");
 }
 
 // Adds the statistics of single-flight reads and of provider calls.
@@ -135,100 +141,139 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
 
 }  // namespace
 
+std::string_view mode_name(CoordinationMode mode) {
+  return mode == CoordinationMode::host ? "host" : mode == CoordinationMode::redis ? "redis" : "revalidate";
+}
+
+// Everything that a process needs to open the cache of a mount.
+struct CacheLayer::MountPlan {
+  std::shared_ptr<FileSystem> backend;
+  MountedTree tree;
+  CachedMountConfig config;
+  bool watches = false;
+};
+
+CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process)
+    : config_(std::move(config)),
+      log_(std::move(log)),
+      process_(std::move(process)),
+      fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+        abandon(&process_mutex_, &process_);
+        unwrapped_counts_.clear();
+      }) {}
+
 CacheLayer::~CacheLayer() {
   constexpr int64_t kTimeoutMs = 1'000;
   (void)close(Deadline::in_ms(kTimeoutMs));
 }
 
-Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const std::vector<OpenedMount>& mounts,
-                                                     std::vector<std::string>& warnings, std::shared_ptr<Log> log) {
-  auto layer = std::unique_ptr<CacheLayer>(new CacheLayer(config));
-  layer->log_ = std::move(log);
-  std::vector<BackendUse> uses;
-  for (const OpenedMount& mount : mounts) uses.push_back(describe_backend(mount));
-  auto joined = ProcessCache::join(config, uses, layer->log_, warnings);
+Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, std::vector<std::string>& warnings,
+                                                     std::shared_ptr<Log> log) {
+  auto joined = ProcessCache::join(config, log, warnings);
   if (!joined) return std::unexpected(std::move(joined.error()));
-  layer->process_ = *std::move(joined);
-  layer->configured_ = config.cache.enabled && config.cache.provider != "disabled" && layer->process_->with_cache();
-  return layer;
+  return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), *std::move(joined)));
 }
 
-// The result of taking the writer lock decides how a mount that wants the cache uses it:
-// - Exclusive lock: hits are served without a backend call.
-// - Shared lock (`access->shared`): other processes may write the backend, so every hit is revalidated. The cause is
-//   `cache.shared`, another process with a shared lock, or a lock that other writers might not see (`lock_problem`).
-//   A mount with `revalidate_ms` revalidates by age instead, and does not count as shared.
-// - No lock (`lock_conflict`): another process holds it exclusively. The mount is read-only and not cached.
-Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
-                                                     std::vector<std::string>& warnings) {
-  BackendUse use = describe_backend(mount);
-  const bool wants_cache = configured_ && use.cached && check_process();
-  use.cached = wants_cache;
-  const auto access = process_->acquire(use);  // takes the writer lock if the mount is to be cached
-  if (!access) return std::unexpected(access.error());
+std::shared_ptr<ProcessCache> CacheLayer::process() const {
+  const MutexLock lock(process_mutex_);
+  if (process_ != nullptr) return process_;
+  Config config = config_for_child(config_);
+  if (closed_) config.cache.enabled = false;
+  std::vector<std::string> warnings;
+  auto joined = ProcessCache::join(config, log_, warnings);
+  if (!joined) {
+    warnings.push_back(joined.error().text() + "; this child process continues without the cache");
+    config.cache.enabled = false;
+    joined = ProcessCache::join(config, log_, warnings);  // opens nothing that can fail
+  }
+  for (const std::string& warning : warnings) log_->write(LogLevel::warn, warning);
+  return process_ = std::move(joined).value();
+}
+
+CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount, const Path& path) const {
+  const FileSystemTraits& traits = mount.backend->traits();
   CachedMountConfig config;
   config.mount_path = path.text();
-  config.identity = mount.location.identity;
+  if (const auto& outer = mount.location.tree.backend) config.identity = outer->traits().identity;
   config.identity_prefix = mount.location.prefix;
-  config.use = {.verify_earlier_runs = mount.config->warm == "verify",
-                .shared = access->shared,
-                .process_local = use.process_local,
-                .enclosing = use.enclosing,
-                .directories = use.directories,
-                .storage_hash = use.storage_hash};
-  config.revalidate_ms = mount.config->revalidate_ms;
+  config.enabled = configured() && mount.config->cache && !traits.identity.empty();
+  config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
+  config.revalidate_ms = traits.process_local ? 0 : mount.config->revalidate_ms;
+  if (mount.config->type == "localfs" && !mount.config->watch) {
+    config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
+  }
   config.cached_walks = mount.config->cached_walks;
-  config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().recursive_listing);
-  config.verify_one_in = static_cast<uint32_t>(config_.verify_sample);
-  config.policy = policy_config(config_);
+  config.cached_grep = mount.config->cached_grep.value_or(traits.recursive_listing);
+  config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
+  config.policy = policy_config(config_.cache);
   for (const std::string& prefix : mount.config->bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
   }
   config.slow_calls = slow_calls(path);
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // The first mount of an identity sets `shared` for all its mounts: get() stores `config.use` only for a new identity.
-  // If this mount is shared and the first was not, its hits would not be revalidated, so it is not cached.
-  const bool already_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
-  cached = access->enabled && (already_shared || !access->shared);
-  if (wants_cache && !access->lock_conflict.empty()) {
-    warnings.push_back(fmt::format("{}: read-only and not cached: {}", path.text(), access->lock_conflict));
-  } else if (access->shared && !access->lock_problem.empty()) {
-    warnings.push_back(
-        fmt::format("{}: {}; every cache hit is revalidated against the backend. For faster hits, make the directory "
-                    "lockable, or set revalidate_ms to the staleness that you accept.",
-                    path.text(), access->lock_problem));
-  } else if (access->shared) {
-    warnings.push_back(fmt::format("{}: other processes write it too; {}", path.text(),
-                                   cached ? "every cache hit is revalidated against the backend" : "not cached"));
-  }
-  config.enabled = cached;
-  auto wrapped = std::make_shared<CachedFileSystem>(mount.backend, ProcessCache::share_domain(process_), config);
-  // The constructor has registered the identity. If it contains another mounted identity, or lies inside one, a file
-  // has two keys and a write would invalidate only one of them. Both are then bypassed (overlapping_roots.h).
-  if (cached && !wrapped->enabled()) {
-    warnings.push_back(
-        fmt::format("{}: overlaps a mount of another client in this process{}; the overlapping mounts are not cached",
-                    path.text(), use.storage_hash ? ", or one that maps names to other S3 keys" : ""));
-    cached = false;
-  }
-  // Hot keys are the paths that the previous run read most often. Warming prefetches them.
-  const bool restored =
-      cached && process_->restore_hot_keys(*process_->domain().backends().get(use.identity, config.use));
-  if (restored && config_.warm_on_start) wrapped->warm_in_background();
-  if (cached && !on_) wrapped->set_enabled(false);
-  const ForkSafeLock lock(mutex_);
-  mounts_.push_back({path, wrapped, cached, access->lock_conflict});
-  return std::static_pointer_cast<FileSystem>(std::move(wrapped));
+  return config;
 }
 
-Result<void> CacheLayer::check_process() const {
-  if (!process_->domain().in_child()) return {};
-  return fail(ErrorCode::unavailable, "a child of fork() cannot use its parent's cache; create a new client");
+MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
+  const std::shared_ptr<ProcessCache> process = this->process();
+  const std::shared_ptr<CoherenceDomain> domain = ProcessCache::share_domain(process);
+  const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
+  CachedMountConfig config = plan.config;
+  config.enabled = config.enabled && process->caches() && !closed_;
+  // The constructor below calls it if the tree has no other mount in this ProcessCache.
+  config.use.make_coordinator = [&](CoordinatorOptions options) {
+    options.caches = process->caches();
+    options.on_change = [mode_log](const CoordinationStatus& status) { mode_log->write(status); };
+    return std::make_shared<Coordinator>(std::move(source), std::move(options));
+  };
+  MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config)};
+  CachedFileSystem& cache = *parts.file_system;
+  if (!config.enabled) return parts;
+  if (config.use.shared) {
+    cache.coordinator().set_unwatched("cache.shared is set");
+  } else if (plan.watches) {
+    parts.watch = process->watch_of(cache.identity().identity_hash, [&] {
+      return std::make_shared<TreeWatch>(
+          std::make_shared<CachedFileSystem>(plan.tree.backend, domain, CachedMountConfig()),
+          plan.tree.config.local_dir);
+    });
+  }
+  mode_log->start(needs_warning(cache.coordinator().status()));
+  // Hot keys are the paths that the previous run read most often. Warming prefetches them.
+  if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
+  if (!on_) cache.set_enabled(false);
+  return parts;
+}
+
+Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, std::shared_ptr<FileSystem> backend,
+                                                     const Path& path, bool& cached,
+                                                     std::vector<std::string>& warnings) {
+  const MountPlan plan{
+      .backend = backend,
+      .tree = mount.location.tree.backend ? mount.location.tree : MountedTree{*mount.config, mount.backend},
+      .config = mount_config(mount, path),
+      .watches = mount.config->type == "localfs" && mount.config->watch};
+  if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());
+  auto source = make_log_source(plan.tree, config_.cache);
+  if (!source) return std::unexpected(std::move(source.error()));
+  MountCache parts = open_mount(plan, *std::move(source));
+  cached = plan.config.enabled && process()->caches() && !closed_;
+  if (const CoordinationStatus status = parts.file_system->coordinator().status();
+      cached && !plan.config.use.shared && needs_warning(status)) {
+    warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", path.text(), status.reason));
+  }
+  const auto wrapped = std::make_shared<CachedMount>(std::move(backend), std::move(parts), [this, plan] {
+    auto own = make_log_source(plan.tree, config_.cache);
+    if (own) return open_mount(plan, *std::move(own));
+    return open_mount(plan, std::make_unique<FailedLogSource>(own.error()));
+  });
+  const ForkSafeLock lock(mutex_);
+  mounts_.push_back({path, wrapped, cached});
+  return wrapped;
 }
 
 SlowCalls CacheLayer::slow_calls(const Path& mount) const {
   SlowCalls slow;
-  slow.threshold_ns = log_config_.slow_operation_ms * 1'000'000;
+  slow.threshold_ns = config_.log.slow_operation_ms * 1'000'000;
   slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
                                           const Error* error) {
     const Result<Path> absolute = Path::concat(mount, path);
@@ -241,15 +286,15 @@ SlowCalls CacheLayer::slow_calls(const Path& mount) const {
 }
 
 void CacheLayer::unwrap(const FileSystem* wrapped) {
-  std::shared_ptr<CachedFileSystem> last;  // destroyed after the lock is released
+  const std::vector<Mount> before = mounts();  // keeps the mount alive until the lock is released
+  const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == wrapped; };
+  const auto found = std::ranges::find_if(before, is_it);
+  if (found == before.end()) return;
+  const CachedFileSystem& cache = found->file_system->cache();
   const ForkSafeLock lock(mutex_);
-  const auto found =
-      std::ranges::find_if(mounts_, [&](const Mount& mount) { return mount.file_system.get() == wrapped; });
-  if (found == mounts_.end()) return;
-  last = std::move(found->file_system);
-  mounts_.erase(found);
+  if (std::erase_if(mounts_, is_it) == 0) return;
   unwrapped_counts_.resize(kCacheCounterCount);
-  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += last->count(static_cast<CacheCounter>(i));
+  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += cache.count(static_cast<CacheCounter>(i));
 }
 
 std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
@@ -259,14 +304,15 @@ std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
 
 CacheReport CacheLayer::report() const {
   CacheReport report;
-  report.configured = configured_;
-  if (!configured_) return report;
-  CoherenceDomain& domain = process_->domain();
-  const Result<void> usable = check_process();
-  report.on = on_ && usable;
-  report.provider = process_->provider().name();
-  report.outlives_process = process_->provider().capabilities().outlives_process;
-  report_counters(report);
+  report.configured = configured();
+  if (!report.configured) return report;
+  const std::shared_ptr<ProcessCache> process = this->process();
+  CoherenceDomain& domain = process->domain();
+  report.on = on_;
+  report.provider = process->provider().name();
+  report.outlives_process = process->provider().capabilities().outlives_process;
+  report.availability = closed_ ? "closed" : process->caches() ? "active" : "off";
+  report_mounts(*process, report);
   const auto sum = [&](std::initializer_list<CacheCounter> counters) {
     uint64_t total = 0;
     for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
@@ -275,66 +321,63 @@ CacheReport CacheLayer::report() const {
   report.hits =
       sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
   report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
-  if (!usable) {
-    report.state = breaker_state_name(BreakerState::detached);
-    report.availability = "off";
-    report.availability_reason = usable.error().message;
-    return report;
-  }
   report.state = breaker_state_name(domain.provider().state());
-  report.provider_metrics = process_->provider().metrics();
+  report.provider_metrics = process->provider().metrics();
   if (const NearTier* near = domain.near()) {
     for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
   }
-  const RecoveryStatus recovery = process_->recovery().report();
-  report.availability = process_->recovery().off() ? "off" : stage_name(recovery.stage);
-  report.availability_reason = recovery.reason;
-  report.warm = recovery.warm;
   report_provider_calls(domain, report);
   return report;
 }
 
-void CacheLayer::report_counters(CacheReport& report) const {
-  const CoherenceDomain& domain = process_->domain();
-  const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
-  for (const Mount& mount : mounts_) {
-    report.mounts.push_back({mount.path.text(), {}, mount.lock_conflict});
-    report.latencies.push_back({"backend_read", report.mounts.back().path, mount.file_system->backend_reads()});
-    report.latencies.push_back({"backend_list", report.mounts.back().path, mount.file_system->backend_listings()});
+void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const {
+  std::vector<Mount> mounts;
+  std::vector<uint64_t> totals;
+  {
+    const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
+    mounts = mounts_;
+    totals = unwrapped_counts_;
+  }
+  totals.resize(kCacheCounterCount);
+  for (const Mount& mount : mounts) {
+    CachedFileSystem& cache = mount.file_system->cache();
+    CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
+    if (mount.uses_cache) {
+      own.coordination = cache.coordinator().status();
+      own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared;
+    }
+    report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});
+    report.latencies.push_back({"backend_list", own.path, cache.backend_listings()});
+    for (size_t i = 0; i < kCacheCounterCount; ++i) {
+      const auto counter = static_cast<CacheCounter>(i);
+      const uint64_t value = cache.count(counter);
+      totals[i] += value;
+      if (counter <= kLastMountCounter) own.counters.emplace_back(kCacheCounterNames[i], value);
+    }
   }
   for (size_t i = 0; i < kCacheCounterCount; ++i) {
-    const auto counter = static_cast<CacheCounter>(i);
-    uint64_t value = domain.counters().read(counter);
-    if (!unwrapped_counts_.empty()) value += unwrapped_counts_[i];
-    for (size_t m = 0; m < mounts_.size(); ++m) {
-      const uint64_t mount_value = mounts_[m].file_system->count(counter);
-      value += mount_value;
-      if (counter <= kLastMountCounter) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], mount_value);
-    }
-    report.counters.emplace_back(kCacheCounterNames[i], value);
+    const uint64_t shared = process.domain().counters().read(static_cast<CacheCounter>(i));
+    report.counters.emplace_back(kCacheCounterNames[i], totals[i] + shared);
   }
 }
 
 void CacheLayer::set_on(bool on) {
-  for (const Mount& mount : mounts()) {
-    if (mount.uses_cache) mount.file_system->set_enabled(on);
-  }
   on_ = on;
-}
-
-// Invalidates all entries and returns at once. new_epoch() also waits until the next epoch has been claimed.
-void CacheLayer::flush() {
-  if (check_process()) process_->domain().new_epoch();
+  for (const Mount& mount : mounts()) {
+    if (mount.uses_cache) mount.file_system->cache().set_enabled(on && !closed_ && process()->caches());
+  }
 }
 
 Result<void> CacheLayer::new_epoch(Deadline deadline) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  return process_->recovery().new_epoch(deadline);
+  for (const Mount& mount : mounts()) (void)mount.file_system->cache();  // a child has to mount them first
+  return process()->domain().new_epoch(deadline);
 }
 
-Result<void> CacheLayer::rejoin(Deadline deadline) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  return process_->recovery().rejoin(deadline);
+void CacheLayer::suspect(PathView path) {
+  (void)for_each_mount(path, [](const Mount& mount, PathView relative) -> Result<void> {
+    if (mount.uses_cache) mount.file_system->cache().suspect(relative);
+    return {};
+  });
 }
 
 Result<void> CacheLayer::for_each_mount(PathView path,
@@ -356,16 +399,16 @@ Result<void> CacheLayer::for_each_mount(PathView path,
 }
 
 Result<void> CacheLayer::invalidate(PathView path) {
-  return for_each_mount(
-      path, [](const Mount& mount, PathView relative) { return mount.file_system->invalidate(Context(), relative); });
+  return for_each_mount(path, [](const Mount& mount, PathView relative) {
+    return mount.file_system->cache().invalidate(Context(), relative);
+  });
 }
 
 Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   VerifyReport report;
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
     const size_t first_new = report.mismatched_paths.size();
-    auto verified = mount.file_system->verify(ctx, relative, report);
+    auto verified = mount.file_system->cache().verify(ctx, relative, report);
     for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
       const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
       report.mismatched_paths[i] = mount.path.text() + below;
@@ -377,10 +420,9 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
 }
 
 std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
-  if (!check_process()) return {};
   std::vector<HotKey> all;
   (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    for (HotKey& key : mount.file_system->hot_keys(relative, limit)) {
+    for (HotKey& key : mount.file_system->cache().hot_keys(relative, limit)) {
       const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
       if (!absolute) continue;
       key.path = absolute->text();
@@ -394,43 +436,34 @@ std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
 }
 
 Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   WarmReport report;
-  auto done = for_each_mount(
-      path, [&](const Mount& mount, PathView relative) { return mount.file_system->warm(ctx, relative, report); });
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
+    return mount.file_system->cache().warm(ctx, relative, report);
+  });
   if (!done) return std::unexpected(std::move(done.error()));
   return report;
 }
 
 Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  return process_->domain().tiers().purge_account(account, deadline);
+  return process()->domain().tiers().purge_account(account, deadline);
 }
 
-Result<std::vector<ProviderDisk>> CacheLayer::disks() const {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  return process_->provider().disks();
-}
+Result<std::vector<ProviderDisk>> CacheLayer::disks() const { return process()->provider().disks(); }
 
 Result<void> CacheLayer::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
-  if (auto usable = check_process(); !usable) return usable;
-  return process_->provider().drain_disk(directory, grace_ms, deadline);
+  return process()->provider().drain_disk(directory, grace_ms, deadline);
 }
 
 Result<void> CacheLayer::attach_disk(std::string_view directory, Deadline deadline) {
-  if (auto usable = check_process(); !usable) return usable;
-  return process_->provider().attach_disk(directory, deadline);
+  return process()->provider().attach_disk(directory, deadline);
 }
 
-Result<void> CacheLayer::check(Deadline deadline) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  return process_->provider().health(deadline);
-}
+Result<void> CacheLayer::check(Deadline deadline) { return process()->provider().health(deadline); }
 
 std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
-  return [weak = std::weak_ptr<ProcessCache>(process_)](Deadline deadline) -> Result<void> {
+  return [weak = std::weak_ptr<ProcessCache>(process())](Deadline deadline) -> Result<void> {
     const std::shared_ptr<ProcessCache> process = weak.lock();
-    if (process == nullptr || process->domain().in_child()) return {};
+    if (process == nullptr || process->is_inherited()) return {};
     Result<void> healthy = process->provider().health(deadline);
     if (healthy) (void)process->domain().provider().is_available();
     return healthy;
@@ -438,8 +471,7 @@ std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
 }
 
 Result<std::string> CacheLayer::try_provider(Deadline deadline) {
-  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
-  CacheProvider& provider = process_->provider();
+  CacheProvider& provider = process()->provider();
   // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
   std::string engine_info;
   for (const ProviderMetric& metric : provider.metrics()) {
@@ -460,20 +492,24 @@ Result<std::string> CacheLayer::try_provider(Deadline deadline) {
 }
 
 std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
-  if (!check_process()) return {};
-  return process_->provider().warnings(deadline);
+  return process()->provider().warnings(deadline);
 }
 
 Result<void> CacheLayer::close(Deadline deadline) {
-  if (process_ == nullptr || !check_process() || closed_.exchange(true)) return {};
-  // Stop prefetching first. If a prefetch is still running after a quarter of the time, leave() waits for it as for any
-  // other fill.
+  if (closed_.exchange(true)) return {};
+  std::shared_ptr<ProcessCache> process;
+  {
+    const MutexLock lock(process_mutex_);
+    process = process_;
+  }
+  if (process == nullptr) return {};  // a child of fork() that has made no call
+  // Stop prefetching first, but leave three quarters of the time for the provider.
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
-  for (const Mount& mount : mounts()) (void)mount.file_system->stop_prefetch(prefetch);
+  for (const Mount& mount : mounts()) mount.file_system->stop_caching(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
-  return process_->leave(deadline);
+  return process->leave(deadline);
 }
 
 }  // namespace ragfs

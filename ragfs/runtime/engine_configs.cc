@@ -132,11 +132,6 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   add_option(config, "replicas", std::to_string(section.replica_num));
   add_option(config, "preferred_segment", section.preferred_segment);
   add_option(config, "pin", section.pin);
-  // `may_resurrect` means that an erased value can reappear. In Mooncake this happens when a process that offloads to
-  // an SSD restarts: this one (`ssd_dir`) or another member of the cluster (the setting `may_resurrect`). The plugin
-  // reports the option back as an ability. `assumed` applies if the engine is unreachable at startup, and must agree.
-  config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
-  add_option(config, "may_resurrect", config.assumed.may_resurrect ? "1" : "0");
   config.disk = {.directory = section.ssd_dir, .state_dir = state_dir};
   config.connect_timeout_ms = 20'000;  // to start the host and connect to Mooncake; the section has no such setting
   return config;

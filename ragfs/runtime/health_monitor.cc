@@ -56,7 +56,6 @@ class StateLog {
   explicit StateLog(const Instance& instance) : instance_(instance) {
     const CacheReport cache = instance.cache_report();  // other clients of the process may have used the cache
     breaker_openings_ = counter_of(cache, "breaker_opened");
-    epochs_ = counter_of(cache, "new_epoch");
   }
 
   // `changes` are the components whose state differs from the previous call.
@@ -72,7 +71,7 @@ class StateLog {
   }
 
  private:
-  // The breaker can open and close, and an epoch can be replaced, between two ticks. The counters reveal both.
+  // The breaker can open and close between two ticks. Its counter reveals that.
   void write_brief_changes(const ComponentHealth& provider, const CacheReport& cache) {
     const bool was_down = std::exchange(is_down_, provider.state == HealthState::down);
     const uint64_t openings = counter_of(cache, "breaker_opened");
@@ -81,13 +80,6 @@ class StateLog {
       while_open.state = "open";
       write_change(provider_health(instance_.config().cache, while_open, std::nullopt));
       write_change(provider);
-    }
-    const uint64_t epochs = counter_of(cache, "new_epoch");
-    if (cache.availability == "active" && std::exchange(epochs_, epochs) < epochs) {
-      instance_.log()->write(LogLevel::info,
-                             fmt::format("action=new_epoch name={} - a flush, a restart of the provider or a lost "
-                                         "invalidation has invalidated all entries",
-                                         provider.name));
     }
   }
 
@@ -104,7 +96,6 @@ class StateLog {
   const Instance& instance_;
   bool is_down_ = false;
   uint64_t breaker_openings_ = 0;
-  uint64_t epochs_ = 0;
 };
 
 }  // namespace
@@ -262,7 +253,7 @@ void HealthMonitor::run(Polling polling) {
 
 void HealthMonitor::start_due_probes(Polling polling) {
   const CacheReport cache = instance_.cache_report();
-  const bool is_cache_failing = cache.state == "open" || cache.availability == "bypassed";
+  const bool is_cache_failing = cache.state == "open";
   Targets started;
   for (const auto& target : update_targets()) {
     const bool is_provider = target->name == kProviderTarget;
@@ -289,7 +280,10 @@ std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& r
   const ForkSafeLock lock(mutex_);
   for (const ComponentHealth& component : report.components) {
     KnownState& known = known_[*present.insert(component.subject()).first];
-    if (known.state != component.state || known.reason != component.reason) changes.push_back(component);
+    // CacheLayer logs each change of the coordination mode when it happens.
+    const auto is_quiet = [](const std::string& reason) { return reason.empty() || reason == kRevalidatingReason; };
+    const bool has_changed = known.state != component.state || known.reason != component.reason;
+    if (has_changed && !(is_quiet(known.reason) && is_quiet(component.reason))) changes.push_back(component);
     known = {component.state, component.reason, component.since_ms};
   }
   // A failed mount is remembered after its unmount, so that mounting it again is logged as its recovery.

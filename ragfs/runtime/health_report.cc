@@ -64,6 +64,7 @@ Json components_json(const HealthReport& report) {
                     {"reason", component.cause()},
                     {"hint", component.hint},
                     {"since", utc_time_text(component.since_ms)}});
+    if (!component.coordination.empty()) list.back()["coordination"] = component.coordination;
   }
   return list;
 }
@@ -83,7 +84,8 @@ HealthReport parse_components(const Json& components) {
                                  .type = text("type"),
                                  .state = static_cast<HealthState>(state - kHealthStateNames.begin()),
                                  .reason = text("reason"),
-                                 .hint = text("hint")});
+                                 .hint = text("hint"),
+                                 .coordination = text("coordination")});
   }
   return report;
 }

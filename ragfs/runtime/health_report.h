@@ -28,15 +28,16 @@ struct ComponentHealth {
   HealthState state = HealthState::ok;
   // The next three are empty in the state `ok`. Only `detail` may name a host path or a server address.
   std::string reason;
-  std::string detail;    // the underlying error, if there is one
-  std::string hint;      // what the operator should do
-  int64_t since_ms = 0;  // Unix time at which the state began
+  std::string detail;        // the underlying error, if there is one
+  std::string hint;          // what the operator should do
+  int64_t since_ms = 0;      // Unix time at which the state began
+  std::string coordination;  // the mode of a cached mount: host, redis or revalidate; otherwise ""
 
   // Returns "mount /local", "cache provider redis" or "cache disk /ssd".
   std::string subject() const;
   // Returns the reason, followed by the detail.
   std::string cause() const;
-  // False in the state `ok`, and for a disk that an operator has drained.
+  // False in the state `ok`, and for a disk that is drained or that another process uses.
   bool is_problem() const;
 };
 

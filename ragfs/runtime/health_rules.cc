@@ -33,6 +33,9 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   using enum HealthState;
   ComponentHealth health{.kind = ComponentKind::mount, .name = mount.path, .type = mount.type};
   const auto as = state_setter(health);
+  const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
+  const bool is_cached = cached != cache.mounts.end() && cached->coordination;
+  if (is_cached) health.coordination = mode_name(cached->coordination->mode);
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
   const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
   const bool is_moved = failure && mount.storage == Storage::directory && failure->code == ErrorCode::stale_handle;
@@ -50,11 +53,9 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
     return as(degraded, "the served directory is no longer at local_dir", failure->message,
               "move the directory back, or restart to serve what is at local_dir now");
   }
-  // If the cache is off, every mount has the conflict of the first. provider_health() reports it.
-  const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
-  if (cached != cache.mounts.end() && !cached->lock_conflict.empty() && cache.availability != "off") {
-    return as(degraded, "not cached, and read-only while another process has the writer lock", cached->lock_conflict,
-              "stop the other process, then mount it again");
+  if (is_cached && cached->is_degraded && cache.on) {
+    return as(degraded, std::string(kRevalidatingReason), cached->coordination->reason,
+              "reads are correct but slower; full caching resumes by itself when the cause is removed");
   }
   return health;
 }
@@ -71,27 +72,11 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
     return as(down, "the provider could not be started; reading from the backends", "",
               "run `ragfs doctor` to see the cause, correct it, and restart");
   }
-  if (cache.availability == "off") {
-    for (const CacheMountReport& mount : cache.mounts) {
-      if (mount.lock_conflict.empty()) continue;
-      return as(degraded, "the cache is not in use, because another process had a writer lock at startup",
-                mount.lock_conflict, "stop the other process and restart this one, or use the other process");
-    }
-    return as(degraded, "the cache is not in use", cache.availability_reason, "");
-  }
   // Both causes share one reason, so that an outage is logged once.
   if (failure || cache.state == "open" || cache.state == "probing") {
     const bool is_strict = config.failure_mode == "strict";
     return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
               failure ? failure->text() : open_breaker_detail(cache), provider_hint(name));
-  }
-  if (cache.availability == "superseded") {
-    return as(degraded, "the cache is superseded by another writer", cache.availability_reason,
-              "stop the other writer, then run `ragfs cache rejoin`");
-  }
-  if (cache.availability == "bypassed") {
-    return as(degraded, "the cache is bypassed until a new epoch is claimed", cache.availability_reason,
-              "if this lasts, check that the provider accepts writes and that state_dir is writable");
   }
   if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
   return health;
@@ -108,6 +93,10 @@ ComponentHealth disk_health(const ProviderDisk& disk) {
   using enum ProviderDisk::State;
   ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
   if (disk.state == serving) return health;
+  if (disk.state == absent && disk.reason.contains("in use by another process")) {
+    return state_setter(health)(HealthState::degraded, "another process uses the disk", "",
+                                "this process caches in memory, and takes the disk over when it is released");
+  }
   const bool is_drained = disk.state == draining || disk.state == drained;
   const char* const hint = is_drained                ? "run `ragfs disk attach` to use it again"
                            : disk.state == suspended ? "check the device; the disk is used again when it responds"

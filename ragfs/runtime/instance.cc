@@ -52,8 +52,7 @@ Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Co
   if (outermost == nullptr) return result;
   const auto opened = open_backend(*outermost, config.cache);
   if (!opened) return std::unexpected(opened.error());
-  result.identity = (*opened)->traits().identity;
-  result.local_dir = outermost->local_dir;
+  result.tree = {*outermost, *opened};
   result.prefix = location.substr(top == "/" ? 0 : top.size());
   return result;
 }
@@ -64,10 +63,10 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
                    std::shared_ptr<Log> log)
     : config_(std::move(config)), log_(std::move(log)), redis_(std::move(redis)), mounts_(std::move(keys)) {
   PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
-  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may then have
-  // changed the locked paths, so a new lease invalidates them. With `cache.shared`, every hit is revalidated anyway.
+  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may have run
+  // upstream's module, which announces no mutations. With `cache.shared`, every hit is revalidated anyway.
   if (locks.make_store && !config_.cache.shared) {
-    locks.on_lease = [this](const std::vector<LockRequest>& requests) { invalidate_leased(requests); };
+    locks.on_lease = [this](const std::vector<LockRequest>& requests) { suspect_leased(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
   auto counted = std::make_shared<StatsFileSystem>(
@@ -83,6 +82,7 @@ Instance::~Instance() {
 
 Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_ptr<const KeyRing> keys,
                                                    const CacheConfig* redis, std::shared_ptr<Log> log) {
+  if (redis != nullptr && config.cache.coordination_redis() == nullptr) config.cache.coordination.redis = redis->redis;
   Result<std::shared_ptr<redis::RedisClient>> client;
   if (redis != nullptr) client = open_shared_redis_client(*redis);
   if (!client) return std::unexpected(std::move(client.error()));
@@ -115,7 +115,7 @@ Result<void> Instance::mount_configured() {
     opened.push_back(*std::move(mount));
   }
   std::vector<std::string> warnings = config_.warnings;
-  if (auto started = open_cache(config_, opened, warnings); !started) return started;
+  if (auto started = open_cache(config_, warnings); !started) return started;
   add_warnings(warnings);
   for (size_t i = 0; i < opened.size(); ++i) {
     if (auto attached = attach_and_warn(opened[i], {.error_prefix = error_prefixes[i]}); !attached) return attached;
@@ -142,9 +142,8 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
   return OpenedMount{&mount, *std::move(backend), *std::move(identity)};
 }
 
-Result<void> Instance::open_cache(const Config& config, const std::vector<OpenedMount>& mounts,
-                                  std::vector<std::string>& warnings) {
-  auto opened = CacheLayer::open(config, mounts, warnings, log_);
+Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {
+  auto opened = CacheLayer::open(config, warnings, log_);
   if (!opened) return std::unexpected(std::move(opened.error()));
   CacheLayer* expected = nullptr;
   if (!cache_.compare_exchange_strong(expected, opened->get())) {
@@ -162,7 +161,7 @@ Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::st
   if (cache() != nullptr || first.backend->traits().control) return {};
   Config config = config_;
   config.cache.enabled = first.config->cache;
-  return open_cache(config, {first}, warnings);
+  return open_cache(config, warnings);
 }
 
 Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report) {
@@ -196,8 +195,7 @@ Result<void> Instance::mount(const MountConfig& config) {
   if (auto reserved = mounts_.reserve(*path, location); !reserved) return reserved;
   RAGFS_PAUSE_POINT("mount.reserved");
   const Result<OpenedMount> opened = open_mount(config);
-  // Invalidate, because the cache may hold entries of an earlier mount of this storage, whose files may have changed.
-  Result<void> mounted = opened ? attach_and_warn(*opened, {.error_prefix = path->text(), .invalidate = true})
+  Result<void> mounted = opened ? attach_and_warn(*opened, {.error_prefix = path->text(), .revalidate = true})
                                 : mount_error(path->text(), opened.error());
   mounts_.unreserve(location);
   return mounted;
@@ -205,11 +203,10 @@ Result<void> Instance::mount(const MountConfig& config) {
 
 Result<void> Instance::unmount(PathView path) { return mounts_.detach(path); }
 
-void Instance::invalidate_leased(const std::vector<LockRequest>& requests) {
+void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
   if (!caching_) return;
   for (const LockRequest& request : requests) {
-    // Even if the provider fails, this process no longer serves the old objects.
-    if (const auto path = Path::parse(request.path)) (void)cache()->invalidate(*path);
+    if (const auto path = Path::parse(request.path)) cache()->suspect(*path);
   }
 }
 
@@ -256,20 +253,9 @@ Result<void> Instance::set_cache_on(bool on) {
   return {};
 }
 
-Result<void> Instance::flush_cache() {
-  if (!has_cache()) return no_cache();
-  cache()->flush();
-  return {};
-}
-
 Result<void> Instance::new_epoch(Deadline deadline) {
   if (!has_cache()) return no_cache();
   return cache()->new_epoch(deadline);
-}
-
-Result<void> Instance::rejoin_cache(Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->rejoin(deadline);
 }
 
 Result<void> Instance::invalidate(PathView path) {

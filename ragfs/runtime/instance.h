@@ -79,7 +79,8 @@ class Instance {
   // --- The steps of open() and mount(), for the Python module, which has its own validation and error messages ---
 
   // Creates an instance without mounts and without a cache. `keys` may be nullptr. `redis` names the server for locks
-  // and queues; it may be nullptr unless the lock provider is `cache`. `log` must not be nullptr.
+  // and queues; it may be nullptr unless the lock provider is `cache`. It also holds the invalidation log, unless
+  // `config` names another. `log` must not be nullptr.
   // Errors: config, for the Redis settings.
   static Result<std::unique_ptr<Instance>> create(Config config, std::shared_ptr<const KeyRing> keys,
                                                   const CacheConfig* redis, std::shared_ptr<Log> log);
@@ -94,21 +95,16 @@ class Instance {
   // --- The cache. Unless it is configured, methods that return a Result fail with not_supported. ---
 
   // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because others may cache
-  // the same backend: mutations must still leave records, take the writer lock and update the last-writer record.
+  // the same backend: mutations must still be announced.
   CacheLayer* cache() const { return cache_.load(); }
   // False if the cache is disabled, not yet opened, or closed. set_cache_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
   // While the cache is off, reads go to the backends. Mutations still invalidate, so it is safe to turn it on again.
   Result<void> set_cache_on(bool on);
-  // Invalidates every cached object by ending the epoch. Does not wait for the next epoch to be claimed.
-  Result<void> flush_cache();
-  // Like flush_cache(), but waits until the next epoch is claimed, so that no later run can resume the old one.
-  // Needed after restoring a backup.
-  // Errors: unavailable (another process writes, or the cache is off); timeout.
+  // Invalidates every cached object of the mounted trees, in all processes.
+  // Errors: timeout, unavailable, cache_not_updated.
   Result<void> new_epoch(Deadline deadline);
-  // Resumes caching after another writer was detected. Errors: as new_epoch().
-  Result<void> rejoin_cache(Deadline deadline);
   // Invalidates `path` and everything below it. Errors: timeout.
   Result<void> invalidate(PathView path);
   // Compares the cached objects at and below `path` with the backends, and invalidates those that differ.
@@ -141,11 +137,10 @@ class Instance {
            std::shared_ptr<Log> log);
   Result<void> mount_configured();
   Result<OpenedMount> open_mount(const MountConfig& mount) const;
-  Result<void> open_cache(const Config& config, const std::vector<OpenedMount>& mounts,
-                          std::vector<std::string>& warnings);
+  Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   Result<void> attach_and_warn(const OpenedMount& mount, const AttachOptions& options);
-  // Drops cached objects that the previous holder of a lock may have changed in another process.
-  void invalidate_leased(const std::vector<LockRequest>& requests);
+  // Revalidates the cached objects that the previous holder of a lock may have changed.
+  void suspect_leased(const std::vector<LockRequest>& requests);
   void add_warnings(const std::vector<std::string>& warnings);
   bool has_cache() const;
 

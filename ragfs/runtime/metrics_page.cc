@@ -111,6 +111,21 @@ void add_cache_counters(MetricsPage& page, const CacheReport& report) {
   }
 }
 
+void add_coordination_metrics(MetricsPage& page, const CacheMountReport& mount) {
+  if (!mount.coordination) return;
+  const CoordinationStatus& status = *mount.coordination;
+  for (const CoordinationMode mode : {CoordinationMode::host, CoordinationMode::redis, CoordinationMode::revalidate}) {
+    page.add("ragfs_cache_coordination_mode", status.mode == mode ? 1 : 0,
+             {{"mount", mount.path}, {"mode", std::string(mode_name(mode))}});
+  }
+  const MetricsPage::Labels labels = {{"mount", mount.path}};
+  page.add("ragfs_cache_coordination_degraded", mount.is_degraded ? 1 : 0, labels);
+  page.add("ragfs_cache_coordination_epoch_changes_total", static_cast<double>(status.epoch_changes), labels);
+  page.add("ragfs_cache_coordination_gaps_total", static_cast<double>(status.gaps), labels);
+  page.add("ragfs_cache_coordination_polls_total", static_cast<double>(status.polls), labels);
+  page.add("ragfs_cache_coordination_record_reads_total", static_cast<double>(status.record_reads), labels);
+}
+
 // Omits operations that were never called.
 void add_operation_metrics(MetricsPage& page, const MountOperations& mount) {
   for (const OperationSnapshot& stats : mount.operations) {
@@ -182,6 +197,7 @@ void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   page.add("ragfs_cache_inflight_active", static_cast<double>(report.inflight_active));
   page.add("ragfs_cache_retry_pending", static_cast<double>(report.retry_pending));
   add_cache_counters(page, report);
+  for (const CacheMountReport& mount : report.mounts) add_coordination_metrics(page, mount);
   for (const auto& [kind, count] : report.provider_errors) {
     page.add("ragfs_cache_provider_errors_total", static_cast<double>(count),
              {{"provider", report.provider}, {"kind", kind}});

@@ -115,14 +115,14 @@ Result<void> MountManager::attach(const OpenedMount& mount, CacheLayer* cache, c
 
   const auto counted = std::make_shared<StatsFileSystem>(mount.backend);
   record.backend_calls = std::shared_ptr<const OperationStats>(counted, &counted->stats());
-  const auto storage = cache->wrap({mount.config, counted, mount.location}, *path, report.cached, report.warnings);
+  const auto storage = cache->wrap(mount, counted, *path, report.cached, report.warnings);
   if (!storage) return mount_error(options.error_prefix, storage.error());
   record.status.cached = report.cached;
   record.cache = cache;
   record.wrapped_backend = storage->get();
+  if (options.revalidate) cache->suspect(*path);
   Result<void> done;
-  if (options.invalidate && report.cached) done = cache->invalidate(*path);
-  if (done && options.prepare) done = options.prepare(**storage);
+  if (options.prepare) done = options.prepare(**storage);
   if (done) done = publish_as(*storage);
   if (!done) cache->unwrap(storage->get());
   return done;

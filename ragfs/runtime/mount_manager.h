@@ -53,9 +53,9 @@ struct MountedBackend {
 struct AttachOptions {
   // If not empty, a failure to build the mount is reported as a config error that starts with this text.
   std::string error_prefix;
-  // Invalidates the mount's cached objects. Set it for mounts added after start-up: the cache may hold entries from an
-  // earlier mount of the same storage, and the files may have changed since then.
-  bool invalidate = false;
+  // Revalidates the mount's cached objects once. Set it for mounts added after start-up: the cache may hold entries
+  // from another mount of the same storage, and other programs may have changed the files since then.
+  bool revalidate = false;
   // Called with the layer below the encryption, before the mount becomes visible. Not called for control backends.
   std::function<Result<void>(FileSystem&)> prepare;
 };

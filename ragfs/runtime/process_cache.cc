@@ -6,12 +6,9 @@
 #include <algorithm>
 #include <atomic>
 #include <map>
-#include <set>
 #include <utility>
 
-#include "ragfs/base/hash.h"
-#include "ragfs/cache/recovery/last_writer_record.h"
-#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/cache/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
@@ -23,7 +20,7 @@ namespace {
 constexpr int64_t kStartTimeoutMs = 2'000;
 constexpr int64_t kRegistryTimeoutMs = 60'000;  // for another client of this process to open or close
 
-// The namespaces that are open in this process.
+// The caches that are open in this process, by registry_key().
 struct Registry {
   enum class State : uint8_t { opening, open, closing };
   struct Slot {
@@ -77,27 +74,35 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   return out;
 }
 
-// Returns the settings that must be equal for all clients of a namespace: those of the provider and the domain.
-std::vector<std::pair<std::string, std::string>> shared_settings(const Config& config) {
+// Returns the settings of the provider, the domain and the logs as text. The others apply to each mount separately.
+std::string registry_key(const Config& config) {
+  const CacheConfig& cache = config.cache;
   const std::string prefix = "storage.agfs.cache.";
-  std::vector<std::pair<std::string, std::string>> out;
+  std::string text = fmt::format("{} {}\n", wants_cache(cache), fmt::ptr(cache.custom_provider.get()));
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
     if (!path.starts_with(prefix)) return;
     const std::string key = path.substr(prefix.size());
-    const bool domain = key == "provider" || key == "failure_mode" || key == "default_ttl_seconds" ||
-                        key == "near_cache_bytes" || key == "state_dir" || key == "shared" || key == "inherited" ||
-                        key == "verify_dram" || key == "hot_keys" || key == "warm_on_start";
-    if (domain || key.starts_with("prefetch.") || key.starts_with(config.cache.provider + ".")) {
-      out.emplace_back(key, field_value_text(field, owner));
+    const bool domain = key == "namespace" || key == "provider" || key == "failure_mode" ||
+                        key == "default_ttl_seconds" || key == "near_cache_bytes" || key == "state_dir" ||
+                        key == "shared" || key == "inherited" || key == "verify_dram" || key == "hot_keys" ||
+                        key == "warm_on_start" || key == "operation_timeout_ms" || key == "sdk_concurrency";
+    if (domain || key.starts_with("prefetch.") || key.starts_with("coordination.") ||
+        key.starts_with(cache.provider + ".")) {
+      text += fmt::format("{}={}\n", key, field_value_text(field, owner));
     }
   });
-  out.emplace_back("custom_provider", fmt::format("{}", fmt::ptr(config.cache.custom_provider.get())));
-  return out;
+  return text;
 }
 
-// Creates the state directory and returns its path. Errors: those of StateDir::check_outside() and make().
+// Creates the state directory and returns its path, or "" if none is needed or the default one is not usable.
+// Errors: config if a configured one is not usable.
 Result<std::string> make_state_dir(const Config& config) {
   const CacheConfig& cache = config.cache;
+  const bool has_disks = !cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty();
+  // Without mounts, the program adds them later.
+  const bool has_hot_keys =
+      cache.hot_keys && (config.mounts.empty() || std::ranges::any_of(config.mounts, &MountConfig::is_persistent));
+  if (cache.state_dir.empty() && !has_disks && !has_hot_keys) return "";
   const StateDir directory(cache.state_dir.empty() ? StateDir::default_path(encode_key_part(cache.name_space))
                                                    : cache.state_dir);
   std::vector<std::string> served;
@@ -106,245 +111,126 @@ Result<std::string> make_state_dir(const Config& config) {
   }
   Result<void> usable = directory.check_outside(served);
   if (usable) usable = directory.make();
-  if (!usable) return std::unexpected(usable.error());
-  // The default directory can be on a read-only file system, or belong to another user. It is then used only if it has
-  // a last-writer record: writing without updating that record could make a later warm start serve stale data.
-  const int writable = directory.files().faccessat(AT_FDCWD, directory.path().c_str(), W_OK, AT_EACCESS);
-  if (writable < 0 && config.cache.state_dir.empty() && !LastWriterFile(directory).read().value_or(std::nullopt)) {
-    return std::unexpected(error_from_errno(-writable, directory.path()));
-  }
-  return directory.path();
+  if (usable) return directory.path();
+  if (cache.state_dir.empty()) return "";
+  return fail(ErrorCode::config,
+              fmt::format("{}: {}", config.place("storage.agfs.cache.state_dir"), usable.error().message));
 }
 
 }  // namespace
 
-Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, const std::vector<BackendUse>& backends,
-                                                         std::shared_ptr<Log> log, std::vector<std::string>& warnings) {
+Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, std::shared_ptr<Log> log,
+                                                         std::vector<std::string>& warnings) {
   Registry& registry = process_registry();
-  const std::string& name = config.cache.name_space;
+  const std::string key = registry_key(config);
   const Deadline deadline = Deadline::in_ms(kRegistryTimeoutMs);
-  std::shared_ptr<ProcessCache> cache;
   {
     MutexLock lock(registry.mutex);
-    while (true) {
-      const auto found = registry.slots.find(name);
-      if (found == registry.slots.end()) break;
+    for (auto found = registry.slots.find(key); found != registry.slots.end(); found = registry.slots.find(key)) {
       if (found->second.state == Registry::State::open) {
-        cache = found->second.cache.lock();
-        if (cache == nullptr) break;  // its last client was destroyed without leave()
-        if (auto joinable = cache->check_joinable(config, warnings); !joinable)
-          return std::unexpected(joinable.error());
+        std::shared_ptr<ProcessCache> existing = found->second.cache.lock();
+        if (existing == nullptr) break;  // its last client was destroyed without leave()
         ++found->second.clients;
-        return cache;
+        return existing;
       }
       if (!registry.changed.wait_until(registry.mutex, deadline)) {
-        return fail(
-            ErrorCode::unavailable,
-            fmt::format("timed out waiting for another client in this process to open or close namespace {}", name));
+        return fail(ErrorCode::unavailable,
+                    fmt::format("timed out waiting for another client in this process to open or close namespace {}",
+                                config.cache.name_space));
       }
     }
-    registry.slots[name] = {Registry::State::opening, {}, 1};
+    registry.slots[key] = {Registry::State::opening, {}, 1};
   }
-  cache = std::make_shared<ProcessCache>(Private());
+  const auto cache = std::make_shared<ProcessCache>(Private());
+  cache->registry_key_ = key;
   cache->log_ = std::move(log);
-  const Result<void> opened = cache->open(config, backends, warnings);
+  const Result<void> opened = cache->open(config, warnings);
   MutexLock lock(registry.mutex);
   registry.changed.notify_all();
   if (!opened) {
-    registry.slots.erase(name);
+    registry.slots.erase(key);
     return std::unexpected(opened.error());
   }
-  registry.slots[name] = {Registry::State::open, cache, 1};
+  registry.slots[key] = {Registry::State::open, cache, 1};
   return cache;
 }
 
-Result<void> ProcessCache::check_joinable(const Config& config, std::vector<std::string>& warnings) const {
-  if (!wants_cache(config.cache)) return {};
-  const std::string place = config.place("storage.agfs.cache.namespace");
-  if (!with_cache_) {
-    warnings.push_back(
-        fmt::format("{}: namespace {} is already open in this process without a cache; continuing without one", place,
-                    name_space_));
-    return {};
-  }
-  const auto wanted = shared_settings(config);
-  for (const auto& [key, value] : wanted) {
-    for (const auto& [current_key, current_value] : settings_) {
-      if (key != current_key || value == current_value) continue;
-      return fail(ErrorCode::config,
-                  fmt::format("{}: namespace {} is already open in this process with {}: {}; this client has {}", place,
-                              name_space_, key, current_value.empty() ? "\"\"" : current_value,
-                              value.empty() ? "\"\"" : value));
-    }
-  }
-  return {};
-}
-
-Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std::string>& warnings) {
-  if (!with_cache_) {
-    provider_ = std::make_shared<DisabledProvider>();
-    return true;
-  }
+Result<void> ProcessCache::start_provider(const Config& config, std::vector<std::string>& warnings) {
   const std::string place = config.place("storage.agfs.cache.provider");
   CacheConfig cache = config.cache;
-  // A provider with disks records their mount points in the state directory (mount_check.h).
-  if (!cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty()) {
-    cache.state_dir = make_state_dir(config).value_or("");  // state_directory() reports a failure
-  }
+  cache.state_dir = state_dir_;  // a provider with disks records their mount points there (mount_check.h)
   auto provider = ragfs::open_provider(cache, log_);
   if (!provider) {
     const Error& error = provider.error();
     // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.
-    const bool may_bypass = error.code != ErrorCode::config && config.cache.failure_mode == "bypass";
+    const bool may_bypass = error.code != ErrorCode::config && cache.failure_mode == "bypass";
     if (!may_bypass) return fail(error.code, fmt::format("{}: {}", place, error.message), error.sys_errno);
     warnings.push_back(fmt::format("{}: {}; continuing without the cache", place, error.text()));
-    provider_ = std::make_shared<DisabledProvider>(fmt::format("{} at start: {}", config.cache.provider, error.text()));
-    off_ = true;
-    return true;
+    provider_ = std::make_shared<DisabledProvider>(fmt::format("{} at start: {}", cache.provider, error.text()));
+    caches_ = false;
+    return {};
   }
   provider_ = std::move(*provider);
   // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
   const Result<void> healthy = provider_->health(Deadline::in_ms(kStartTimeoutMs));
-  if (healthy) return true;
-  if (config.cache.failure_mode == "strict") {
+  if (healthy) return {};
+  if (cache.failure_mode == "strict") {
     return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);
   }
   warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place,
                                  healthy.error().text()));
-  return false;
-}
-
-Result<std::string> ProcessCache::state_directory(const Config& config, const std::vector<BackendUse>& backends,
-                                                  std::vector<std::string>& warnings) const {
-  const bool outlives = with_cache_ && !off_ && provider_->capabilities().outlives_process;
-  // `reachable`: other processes can access one of the backends. This is assumed if no mounts are configured, because
-  // they are then added later.
-  const bool reachable =
-      config.mounts.empty() || std::ranges::any_of(backends, [](const BackendUse& use) { return !use.process_local; });
-  const std::string& configured = config.cache.state_dir;
-  if (configured.empty() && !outlives && !reachable) return std::string();
-  const Result<std::string> usable = make_state_dir(config);
-  if (usable) return usable;
-  const std::string place = config.place("storage.agfs.cache.state_dir");
-  if (!configured.empty()) return fail(ErrorCode::config, fmt::format("{}: {}", place, usable.error().message));
-  // Only a warm restart needs the directory; the writer locks do not.
-  if (outlives) {
-    warnings.push_back(fmt::format("{}: {}; the next start will be cold. Set state_dir to a writable directory.", place,
-                                   usable.error().message));
-  }
-  return std::string();
-}
-
-Result<void> ProcessCache::open(const Config& config, const std::vector<BackendUse>& backends,
-                                std::vector<std::string>& warnings) {
-  name_space_ = config.cache.name_space;
-  with_cache_ = wants_cache(config.cache);
-  settings_ = shared_settings(config);
-  CoherenceConfig coherence = coherence_config(config.cache);
-  if (auto valid = coherence.validate(); !valid) return valid;
-  const Result<bool> reachable = start_provider(config, warnings);
-  if (!reachable) return std::unexpected(reachable.error());
-  Result<std::string> directory = state_directory(config, backends, warnings);
-  if (!directory) return std::unexpected(std::move(directory.error()));
-  state_dir_ = *directory;
-  if (with_cache_ && coherence.hot_keys) {
-    const MutexLock lock(hot_keys_mutex_);
-    saved_hot_keys_ = HotKeysFile(StateDir(state_dir_)).read();
-  }
-  RecoveryConfig recovery;
-  recovery.name_space = name_space_;
-  recovery.state_dir = *std::move(directory);
-  // A writer lock consists of fcntl byte-range locks on directories, one of which is lock_dir (identity_lock.h). With
-  // "/", processes exclude each other even if their state directories differ. Locking it needs no write permission.
-  recovery.lock_dir = "/";
-  recovery.off = !with_cache_ || off_;
-  recovery.persistent_entries = provider_->capabilities().outlives_process;
-  recovery.shared = config.cache.shared;
-  if (auto valid = recovery.validate(); !valid) return valid;
-  recovery_ = std::make_unique<RecoveryManager>(std::move(recovery), provider_);
-  // Take all locks first. A process that cannot lock one of its backends must not claim the epoch pointer.
-  std::set<uint64_t> locked;
-  for (const BackendUse& backend : backends) {
-    const Result<BackendAccess> access = acquire(backend);
-    if (!access) return std::unexpected(access.error());
-    if (access->enabled) locked.insert(hash64(backend.identity));
-  }
-  std::shared_ptr<CacheProvider> near;
-  if (!recovery_->off()) {
-    auto memory = open_near_memory(config.cache, *provider_);
-    if (!memory) return std::unexpected(memory.error());
-    near = std::move(*memory);
-  }
-  DomainStart start = recovery_->start(*reachable);  // resumes the previous epoch or begins a new one
-  start.near = std::move(near);
-  // Resume only the backends that are locked now. Other processes could change the others before they are mounted,
-  // which would make the previous run's entries stale. A backend that is removed from this list gets a new salt, so its
-  // old entries are revalidated (IdentitySalt in domain_state.h).
-  if (start.resumed) {
-    std::erase_if(start.resumed->identities,
-                  [&](const IdentitySalt& saved) { return !locked.contains(saved.identity_hash); });
-  }
-  domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), start);
-  recovery_->attach(*domain_);
   return {};
 }
 
-ProcessCache::~ProcessCache() {
-  // A child of fork() does not have the background threads, so it can neither join them nor destroy the objects that
-  // they wait on. Leak both members.
-  if (domain_ && domain_->in_child()) {
-    (void)domain_.release();
-    (void)recovery_.release();
-    return;
+Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
+  CoherenceConfig coherence = coherence_config(config.cache);
+  if (auto valid = coherence.validate(); !valid) return valid;
+  caches_ = wants_cache(config.cache);
+  provider_ = std::make_shared<DisabledProvider>();
+  if (caches_) {
+    Result<std::string> directory = make_state_dir(config);
+    if (!directory) return std::unexpected(std::move(directory.error()));
+    state_dir_ = *std::move(directory);
+    if (auto started = start_provider(config, warnings); !started) return started;
   }
-  if (recovery_) recovery_->stop_thread();
-  domain_.reset();
-}
-
-Result<ProcessCache::BackendAccess> ProcessCache::acquire(const BackendUse& backend) {
-  BackendAccess access;
-  if (!backend.cached) return access;
-  if (recovery_->off()) {
-    access.lock_conflict = lock_conflict_;
-    return access;
+  Result<std::shared_ptr<CacheProvider>> near;
+  if (caches_) near = open_near_memory(config.cache, *provider_);
+  if (!near) return std::unexpected(near.error());
+  if (caches_ && coherence.hot_keys) {
+    std::vector<HotKeysOfBackend> saved = HotKeysFile(StateDir(state_dir_)).read();
+    const MutexLock lock(mutex_);
+    saved_hot_keys_ = std::move(saved);
   }
-  access.enabled = true;
-  if (backend.process_local || backend.identity.empty()) return access;
-  // An exclusive lock allows hits without revalidation. A mount with `revalidate_ms` expects other writers and asks for
-  // a shared lock, which conflicts only with an exclusive one. lock_backend() also returns a shared lock if
-  // `cache.shared` is set, if other processes write the backend, or if they might not see the lock.
-  const LockKind preferred = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
-  const LockedTree tree{backend.storage_hash.value_or(hash64(backend.identity)), backend.enclosing,
-                        backend.directories};
-  const Result<LockKind> kind = recovery_->lock_backend(tree, preferred, &access.lock_problem);
-  // read_only means that another process holds a conflicting lock. The mount still opens, read-only and uncached.
-  if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
-  access.enabled = kind.has_value();
-  if (!kind) access.lock_conflict = kind.error().message;
-  // During open(), a conflict makes RecoveryManager turn the whole cache off. Later calls then return early, above, and
-  // report the saved reason.
-  if (!kind && domain_ == nullptr) lock_conflict_ = access.lock_conflict;
-  // With `revalidate_ms`, the user accepts that much staleness, so entries are revalidated by age, not on every hit.
-  access.shared = kind && *kind == LockKind::shared && !backend.changes_outside;
-  return access;
+  domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), *std::move(near));
+  return {};
 }
 
 Result<void> ProcessCache::leave(Deadline deadline) {
   Registry& registry = process_registry();
   {
     MutexLock lock(registry.mutex);
-    const auto found = registry.slots.find(name_space_);
-    const bool registered = found != registry.slots.end() && found->second.cache.lock().get() == this;
-    if (registered && --found->second.clients > 0) return {};
-    if (registered) found->second.state = Registry::State::closing;
-    if (!registered && domain_->in_child()) return {};  // inherited from the parent process
+    Registry::Slot& slot = registry.slots[registry_key_];
+    if (--slot.clients > 0) return {};
+    slot.state = Registry::State::closing;
   }
   Result<void> closed = close(deadline);
   MutexLock lock(registry.mutex);
-  const auto found = registry.slots.find(name_space_);
-  if (found != registry.slots.end() && found->second.cache.lock().get() == this) registry.slots.erase(found);
+  registry.slots.erase(registry_key_);
   registry.changed.notify_all();
   return closed;
+}
+
+std::shared_ptr<TreeWatch> ProcessCache::watch_of(uint64_t identity_hash,
+                                                  const std::function<std::shared_ptr<TreeWatch>()>& create) {
+  {
+    const MutexLock lock(mutex_);
+    std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
+    if (std::shared_ptr<TreeWatch> existing = watches_[identity_hash].lock()) return existing;
+  }
+  std::shared_ptr<TreeWatch> created = create();  // concurrent mounts may each create one, which is harmless
+  const MutexLock lock(mutex_);
+  watches_[identity_hash] = created;
+  return created;
 }
 
 // Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
@@ -352,7 +238,7 @@ Result<void> ProcessCache::leave(Deadline deadline) {
 bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
   HotKeysOfBackend saved;
   {
-    const MutexLock lock(hot_keys_mutex_);
+    const MutexLock lock(mutex_);
     const auto found = std::ranges::find(saved_hot_keys_, backend.identity_hash, &HotKeysOfBackend::identity_hash);
     if (found == saved_hot_keys_.end()) return false;
     saved = std::move(*found);
@@ -380,13 +266,12 @@ void ProcessCache::save_hot_keys() const {
 }
 
 Result<void> ProcessCache::close(Deadline deadline) {
-  if (with_cache_ && !domain_->in_child()) save_hot_keys();
-  // Draining gets 4/5 of the time, so that some remains for closing the provider.
+  if (caches_) save_hot_keys();
+  // Draining gets 4/5 of the time, so that some remains for closing the provider. An entry whose delete is still
+  // pending afterwards only takes space.
   const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
-  const Result<bool> marked = recovery_->close(drain);
-  const Result<void> closed = provider_->close(deadline);
-  if (!marked) return std::unexpected(marked.error());
-  return closed;
+  if (domain_->gate().wait_until_empty(drain)) (void)domain_->invalidation_worker().drain(drain);
+  return provider_->close(deadline);
 }
 
 }  // namespace ragfs

@@ -1029,17 +1029,7 @@ paths:
   /api/v1/cache/new-epoch:
     post:
       operationId: beginEpoch
-      summary: Start a new epoch, which invalidates all cached entries, including those of earlier runs.
-      <<: *needs_admin
-      responses:
-        '200': *message
-        '501': *error
-        <<: *common_errors
-
-  /api/v1/cache/rejoin:
-    post:
-      operationId: rejoinCache
-      summary: Resume using the cache after another process has written.
+      summary: Invalidate all cached entries of the mounted trees, in every process that uses them.
       <<: *needs_admin
       responses:
         '200': *message
@@ -1404,12 +1394,13 @@ components:
         cache:
           type: object
           additionalProperties: false
-          required: [configured, 'on', provider, availability, hits, misses]
+          required: [configured, 'on', provider, availability, coordination, hits, misses]
           properties:
             configured: {type: boolean}
             'on': {type: boolean}
             provider: {type: string}
             availability: {type: string}
+            coordination: {$ref: '#/components/schemas/Coordination'}
             hits: {type: integer, minimum: 0}
             misses: {type: integer, minimum: 0}
         backend:
@@ -1670,6 +1661,7 @@ components:
               reason: {type: string}
               hint: {type: string}
               since: {type: string, format: date-time}
+              coordination: {enum: [host, redis, revalidate], description: Only for a cached mount.}
         checked_ms_ago: {type: integer, minimum: -1}
     Ready:
       type: object
@@ -1709,10 +1701,26 @@ components:
       properties:
         version: {type: string}
         features: {type: array, items: {type: string}}
+    Coordination:
+      description: How each cached mount learns of the mutations of other processes.
+      type: object
+      additionalProperties: false
+      patternProperties:
+        '^/':
+          type: object
+          additionalProperties: false
+          required: [mode, reason, epoch_changes, gaps, polls, record_reads]
+          properties:
+            mode: {enum: [host, redis, revalidate]}
+            reason: {type: string, description: Why every hit is revalidated. Empty if the server has no tokens.}
+            epoch_changes: {type: integer, minimum: 0}
+            gaps: {type: integer, minimum: 0}
+            polls: {type: integer, minimum: 0}
+            record_reads: {type: integer, minimum: 0}
     CacheStats:
       type: object
       additionalProperties: false
-      required: [configured, 'on', provider, state, availability, availability_reason, warm, hits, misses, hit_rate,
+      required: [configured, 'on', provider, state, availability, coordination, hits, misses, hit_rate,
                  counters, mounts, latencies, inflight_active, retry_pending, provider_metrics]
       properties:
         mounts:
@@ -1737,9 +1745,8 @@ components:
                 p99_ns: {type: integer, minimum: 0}
         inflight_active: {type: integer, minimum: 0}
         retry_pending: {type: integer, minimum: 0}
-        availability: {enum: ['', 'off', bypassed, active, superseded, closed]}
-        availability_reason: {type: string}
-        warm: {type: boolean}
+        availability: {enum: ['', 'off', active, closed]}
+        coordination: {$ref: '#/components/schemas/Coordination'}
         configured: {type: boolean}
         'on': {type: boolean}
         provider: {type: string}

@@ -160,6 +160,7 @@ function componentTable(components) {
   if (components.length === 0) return empty("No components", "Nothing is mounted, and there is no cache.");
   return table({Name: "", Kind: "optional", State: "number"}, components.map((component) => [
     [h("strong", {}, component.kind === "disk" ? diskName(component.name) : component.name),
+      component.coordination && h("small", {}, `Coordination: ${component.coordination}`),
       component.reason && h("small", {class: "problem"}, component.reason),
       component.hint && h("small", {}, `Advice: ${component.hint}`),
       component.state !== "ok" && h("small", {}, `Since ${format.date(component.since)}`)],

@@ -1,0 +1,26 @@
+// Chooses the invalidation log of a mounted tree: the ring of this host, or the log that its epoch record names.
+//
+// Thread-safety: no shared state.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "ragfs/config.h"
+#include "ragfs/coordination/log_source.h"
+#include "ragfs/error.h"
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+// The stored files that one backend identity names. Cache keys and log entries use paths relative to its root.
+struct MountedTree {
+  MountConfig config;                   // of the mount whose root is the tree's root
+  std::shared_ptr<FileSystem> backend;  // of that mount, without any wrapper
+};
+
+// Returns nullptr if no other process can reach the tree. Sends no request.
+// Errors: config, for the Redis settings.
+Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache);
+
+}  // namespace ragfs

@@ -1,0 +1,30 @@
+// TreeWatch: tells the cache about the changes that other programs make in a local directory tree.
+//
+// All cached mounts of the tree in one ProcessCache share it. While it cannot watch every directory, each hit is
+// revalidated. A child of fork() must neither use nor destroy it.
+// Thread-safety: it has no methods; its handlers run on the watcher's thread.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/cache/cached_file_system.h"
+#include "ragfs/coordination/watch/directory_watcher.h"
+
+namespace ragfs {
+
+class TreeWatch {
+ public:
+  // `root` is a mount of the whole tree, whose files are in `directory`.
+  TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory);
+
+ private:
+  WatchHandlers handlers();
+
+  const std::shared_ptr<CachedFileSystem> root_;
+  DirectoryWatcher watcher_;
+  const ForkGuard fork_guard_;
+};
+
+}  // namespace ragfs
