@@ -21,8 +21,9 @@ struct HostTree {
   std::string ring_directory = "/dev/shm";
 };
 
-// Grants the tree's ring. It replaces the ring if `failed` is the ring's epoch.
-std::unique_ptr<LogSource> make_host_log_source(HostTree tree);
+// Grants the tree's ring, or a private ring while that cannot be opened, and never fails. It replaces the ring if a
+// writer passes the ring's epoch as `failed`. `clock` must outlive the source and its logs.
+std::unique_ptr<LogSource> make_host_log_source(HostTree tree, const Clock& clock = boot_clock());
 
 // `tag` is a hash of the ring's ID, or 0 with Redis or without a log. No lock is taken before the first call.
 std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag);

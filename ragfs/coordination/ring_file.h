@@ -1,0 +1,71 @@
+// RingFile: the file through which the processes of one user find and lock a ring.
+//
+// The ring itself is a System V shared memory segment. Unlike a mapped file, a segment cannot be truncated, so no
+// access raises SIGBUS. It is marked for removal when it is created, so the kernel frees it with its last user, even
+// after kill -9. The file only names the segment, and is not read again after open().
+//
+// The locks are OFD locks, which end with their process. Byte 0 is locked to use the ring or to write the file. Every
+// user holds a read lock on byte 1. The last user removes the file; the creator of a ring removes all unused files.
+// Thread safety: the caller serializes try_lock() and unlock(). The other methods may be called at any time.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <memory>
+#include <string>
+
+#include "ragfs/base/file_io.h"
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/coordination/ring.h"
+
+namespace ragfs {
+
+// Opens or creates a file that only the effective user can access. Errors: permission_denied, those of open(2).
+Result<OwnedFd> open_user_file(const std::string& path);
+
+// Sets or releases an OFD lock of `type` (F_RDLCK, F_WRLCK, F_UNLCK) without waiting. Returns 0 or a negated errno.
+int set_byte_lock(int fd, int type, off_t start, off_t length = 1);
+
+// Paces the attempts to take a lock that is normally held for microseconds.
+class LockBackoff {
+ public:
+  // Waits before the next attempt. Returns false if `deadline` has expired.
+  bool wait(Deadline deadline);
+
+ private:
+  int attempts_ = 0;
+};
+
+class RingFile {
+ public:
+  // A process that holds the lock for longer is considered stopped, and its ring is replaced.
+  static constexpr int64_t kMaxLockWaitMs = 1'000;
+
+  // As open_ring(). Also replaces a file that is corrupt or whose lock holder is stopped.
+  static Result<std::unique_ptr<RingFile>> open(const std::string& directory, uint64_t tree_hash, bool replace);
+  ~RingFile();
+
+  Ring& ring() const { return *ring_; }
+  const std::string& path() const { return path_; }
+  // Returns false if another RingFile holds the lock. Errors: unavailable, such as in a child of fork().
+  Result<bool> try_lock();
+  void unlock();
+  // True if the path no longer refers to this file.
+  bool is_unlinked() const;
+
+ private:
+  explicit RingFile(std::string path) : path_(std::move(path)) {}
+  // Returns false if the caller must try again with a new file.
+  Result<bool> join();
+  bool attach();
+  Result<void> create();
+
+  const std::string path_;
+  OwnedFd fd_;
+  struct stat opened_ = {};
+  Ring* ring_ = nullptr;
+  bool created_ = false;
+  ForkGuard fork_guard_{[this] { fd_.close(); }};
+};
+
+}  // namespace ragfs
