@@ -1,0 +1,136 @@
+#include "ragfs/coordination/epoch/log_opener.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "ragfs/base/drop_value.h"
+#include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
+
+// All nodes compute the same number, so they can use each other's entries in a shared provider.
+uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) { return hash64(log_id, record_epoch) | 1; }
+
+// A server that is out of memory, or lacks replicas, answers polls but rejects appends.
+Result<void> test_append(InvalidationLog& log, Deadline deadline) {
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = random_u64() | 1};
+  return drop_value(log.exchange(0, &mark, deadline));
+}
+
+}  // namespace
+
+LogOpener::LogOpener(const RecordLogOptions& options)
+    : options_(options), host_id_(host_id(options.tree.ring_directory)) {}
+
+Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline) {
+  if (record.log == LogKind::none) {
+    return without_log(record.epoch, /*may_write=*/true,
+                       "the writers of this backend share no working log, and will try again. Give all hosts the same "
+                       "cache.coordination.redis and backend settings, and check that they reach that Redis");
+  }
+  const auto unusable = [&](const char* reason) { return without_log(record.epoch, /*may_write=*/false, reason); };
+  if (record.tree_hash != options_.tree.tree_hash) {
+    return unusable(
+        "another process uses this backend with other settings, such as another spelling of the endpoint. Give all "
+        "processes the same settings");
+  }
+  if (record.log == LogKind::host) {
+    if (record.log_id == host_id_) return open_ring(record.epoch, need, failed, deadline);
+    return unusable(
+        "another host or container has used this backend without Redis. Set cache.coordination.redis on all hosts. If "
+        "that host has stopped, the next write restores caching");
+  }
+  if (options_.open_redis) return open_redis(record, need, failed, deadline);
+  return unusable("other processes coordinate this backend through Redis. Set cache.coordination.redis to that server");
+}
+
+Result<LogGrant> LogOpener::open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline) {
+  const auto epoch_of_ring = [&] { return grant_epoch(record_epoch, std::to_string(ring_epoch_)); };
+  if (ring_source_ == nullptr) ring_source_ = make_host_log_source(options_.tree);
+  presence_.reset();
+  Result<LogGrant> grant = ring_source_->acquire(need, failed == epoch_of_ring() ? ring_epoch_ : 0, deadline);
+  if (!grant) return grant;
+  ring_epoch_ = grant->epoch;
+  grant->epoch = epoch_of_ring();
+  return grant;
+}
+
+Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline) {
+  const uint64_t epoch = grant_epoch(record.epoch, record.log_id);
+  if (redis_.id != record.log_id) redis_ = {.id = record.log_id};
+  // One failed request does not end an epoch, because that would delay the writes of all hosts. A reader does not wait
+  // for a server that is known to fail.
+  const bool may_retry =
+      need == LogNeed::write || (need == LogNeed::background && options_.clock->monotonic_ns() >= redis_.retry_at_ns);
+  if (redis_.error ? may_retry : !redis_.was_used || failed == epoch) {
+    const Result<void> tested = test_redis(deadline);
+    // The caller's own limit says nothing about the server.
+    if (!tested && (deadline.expired() || is_interrupted())) return fail(ErrorCode::timeout, tested.error().message);
+    redis_.error = tested ? std::nullopt : std::optional(tested.error());
+    redis_.retry_at_ns = options_.clock->monotonic_ns() + kReopenRedisNs;
+  }
+  if (redis_.error) {
+    const char* const advice = redis_.error->code == ErrorCode::not_found
+                                   ? "Give all hosts the same cache.coordination.redis. If that server has restarted, "
+                                     "the next write restores caching"
+                                   : "Check the server of cache.coordination.redis";
+    return without_log(record.epoch, /*may_write=*/false, fmt::format("{}. {}", redis_.error->message, advice));
+  }
+  redis_.was_used = true;
+  return LogGrant{.epoch = epoch,
+                  .mode = CoordinationMode::redis,
+                  .log = redis_.log,
+                  .presence = untagged_presence(),
+                  .read_lease_ns = record.read_lease_ms * kNsPerMs};
+}
+
+Result<void> LogOpener::test_redis(Deadline deadline) {
+  // Opening also replaces a pooled connection that the server has closed, which an append may not do.
+  Result<std::shared_ptr<InvalidationLog>> log = options_.open_redis(redis_.id, deadline);
+  if (!log) return std::unexpected(std::move(log.error()));
+  if (redis_.log == nullptr) redis_.log = *std::move(log);  // all grants of an epoch have the same object
+  return test_append(*redis_.log, deadline);
+}
+
+LogGrant LogOpener::without_log(uint64_t record_epoch, bool may_write, std::string reason) {
+  return {.epoch = grant_epoch(record_epoch, may_write ? "no log" : "no writes"),
+          .presence = untagged_presence(),
+          .may_write = may_write,
+          .reason = std::move(reason)};
+}
+
+std::shared_ptr<Presence> LogOpener::untagged_presence() {
+  ring_source_.reset();
+  if (presence_ == nullptr) presence_ = make_presence(options_.tree, /*tag=*/0);
+  return presence_;
+}
+
+bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
+  if (!options_.open_redis) {
+    record.log = LogKind::host;
+    record.log_id = host_id_;
+    return true;
+  }
+  const Result<std::shared_ptr<InvalidationLog>> log = options_.open_redis("", deadline);
+  if (!log || !test_append(**log, deadline)) return false;
+  record.log = LogKind::redis;
+  record.log_id = (*log)->id();
+  record.read_lease_ms = static_cast<uint32_t>(options_.read_lease_ms);
+  return true;
+}
+
+bool LogOpener::has_lost_log(const EpochRecord& record) const {
+  return redis_.id == record.log_id && redis_.was_used && redis_.error && redis_.error->code == ErrorCode::not_found;
+}
+
+bool LogOpener::is_redis_down(const EpochRecord& record) const {
+  return redis_.id == record.log_id && redis_.error && redis_.error->code != ErrorCode::not_found;
+}
+
+}  // namespace ragfs

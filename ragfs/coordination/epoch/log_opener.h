@@ -1,0 +1,59 @@
+// LogOpener: opens the log that an epoch record names, and keeps it open while records name it.
+//
+// It knows nothing about leases, and does not change the record.
+// Thread safety: not thread-safe.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "ragfs/coordination/epoch/epoch_record.h"
+#include "ragfs/coordination/epoch/record_log_source.h"
+
+namespace ragfs {
+
+class LogOpener {
+ public:
+  // `options` must outlive the opener.
+  explicit LogOpener(const RecordLogOptions& options);
+
+  // Returns a grant for an active record, without its lease. If this node cannot use the log, `may_write` is false.
+  // `failed`: see LogSource::acquire(). Errors: timeout (`deadline` or an interrupt), those of the host's LogSource.
+  Result<LogGrant> open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
+  // Like open(), for this host's ring.
+  Result<LogGrant> open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline);
+  // Returns a grant for the mode `revalidate`, and leaves the ring.
+  LogGrant without_log(uint64_t record_epoch, bool may_write, std::string reason);
+
+  // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and changes
+  // nothing, if that log does not work.
+  bool name_own_log(EpochRecord& record, Deadline deadline);
+  // What the last open() of `record` found. Lost: this node has used the log, and its Redis no longer has it.
+  bool has_lost_log(const EpochRecord& record) const;
+  bool is_redis_down(const EpochRecord& record) const;
+
+ private:
+  // This node's state for the Redis log that a record named last.
+  struct NamedRedisLog {
+    std::string id;
+    std::shared_ptr<InvalidationLog> log;  // nullptr until it has been opened
+    bool was_used = false;
+    std::optional<Error> error;  // why it cannot be used now
+    int64_t retry_at_ns = 0;
+  };
+
+  Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
+  // Opens redis_.log if necessary, and tests that it accepts an entry.
+  Result<void> test_redis(Deadline deadline);
+  std::shared_ptr<Presence> untagged_presence();
+
+  const RecordLogOptions& options_;
+  const std::string host_id_;
+  std::unique_ptr<LogSource> ring_source_;  // nullptr unless the last grant was for the ring
+  uint64_t ring_epoch_ = 0;                 // of the last grant of ring_source_
+  std::shared_ptr<Presence> presence_;      // for all other grants
+  NamedRedisLog redis_;
+};
+
+}  // namespace ragfs
