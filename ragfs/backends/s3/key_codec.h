@@ -20,6 +20,9 @@ namespace ragfs::s3 {
 inline constexpr size_t kMaxKeyBytes = 1024;
 // Starts the names of s3fs's own objects (directory_move.h, condition_probe.h). No path maps to them.
 inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
+// The epoch record (coordination/epoch_store.h), in the root of a mount.
+inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
+static_assert(kEpochRecordName.starts_with(kReservedPrefix));
 
 class KeyCodec {
  public:

@@ -23,6 +23,7 @@
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/s3_config.h"
+#include "ragfs/coordination/epoch_store.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
 #include "ragfs/locks/path_lock_table.h"
@@ -31,7 +32,7 @@ namespace ragfs::s3 {
 
 class KeyTree;
 
-class S3FileSystem final : public FileSystem {
+class S3FileSystem final : public FileSystem, public EpochStore {
  public:
   // Does not contact the store. Errors: config (invalid settings, or no credentials found).
   static Result<std::unique_ptr<S3FileSystem>> open(const S3Config& config);
@@ -86,6 +87,10 @@ class S3FileSystem final : public FileSystem {
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
+  bool has_epoch_record() const override { return true; }
+  Result<StoredEpoch> read_epoch(Deadline deadline) override;
+  Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+
  private:
   // Whether a path is an object, a directory, both or neither.
   struct PathState {
@@ -104,6 +109,7 @@ class S3FileSystem final : public FileSystem {
 
   S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials, HttpLimits limits);
 
+  std::string epoch_key() const { return codec_.base() + std::string(kEpochRecordName); }
   // Fails if any path is the root or has no valid key.
   Result<std::vector<std::string>> file_keys(std::span<const PathView> paths) const;
   Result<PathState> probe(const Context& ctx, PathView path) const;

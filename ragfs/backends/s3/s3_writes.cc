@@ -311,6 +311,8 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
       if (file && *file) objects->push_back({file_key});
       if (objects->empty()) return fail_at(ErrorCode::not_found, path);
     }
+    // Other hosts hold leases on the record. That of a nested mount is deleted, or its directory would remain.
+    std::erase_if(*objects, [record = epoch_key()](const ListedObject& object) { return object.key == record; });
     return bucket_.remove_objects(call, *objects, /*only_unchanged=*/false);
   });
 }

@@ -1,5 +1,5 @@
-// initialize_tree(): the schema setup that all three databases share. The table `file_tree` has a single row with the
-// tree ID, a UUID that is part of the backend identity. That row's primary key, the column `one`, is always 1.
+// initialize_tree(): the schema setup that all three databases share. The row of `file_tree` whose key `one` is 1 holds
+// the tree ID, a UUID that is part of the backend identity. sql_epoch.cc describes the only other row.
 // The root's mode 493 is 0755.
 #include <fmt/format.h>
 

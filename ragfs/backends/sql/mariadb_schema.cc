@@ -25,7 +25,7 @@ CREATE TABLE IF NOT EXISTS files (
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 CREATE TABLE IF NOT EXISTS file_parts (
   owner BIGINT NOT NULL, part BIGINT NOT NULL, data LONGBLOB NOT NULL, PRIMARY KEY (owner, part)) ENGINE = InnoDB;
-CREATE TABLE IF NOT EXISTS file_tree (one BIGINT PRIMARY KEY, id VARBINARY(64) NOT NULL) ENGINE = InnoDB
+CREATE TABLE IF NOT EXISTS file_tree (one BIGINT PRIMARY KEY, id VARBINARY(512) NOT NULL) ENGINE = InnoDB
 )sql";
 
 // Assign a new version to rows that other programs write. Failure to create the triggers is ignored, because the server
@@ -38,7 +38,7 @@ constexpr std::string_view kTriggers[] = {
 
 }  // namespace
 
-// The tree lock (dialect.h) is the row of `file_tree`. max_path_bytes follows from InnoDB's 3,072-byte key limit.
+// The tree lock (dialect.h) is row 1 of `file_tree`. max_path_bytes follows from InnoDB's 3,072-byte key limit.
 const Dialect kMariadbDialect = {
     .begin = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 LOCK IN SHARE MODE",
     .begin_exclusive = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 FOR UPDATE",

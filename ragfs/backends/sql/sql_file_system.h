@@ -23,12 +23,13 @@
 #include "ragfs/clients/sql/pool.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 #include "ragfs/clock.h"
+#include "ragfs/coordination/epoch_store.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
 
-class SqlFileSystem final : public FileSystem {
+class SqlFileSystem final : public FileSystem, public EpochStore {
  public:
   // Connects and creates or migrates the tables. `clock` must outlive the file system.
   // Errors: config, and those of the database.
@@ -79,6 +80,10 @@ class SqlFileSystem final : public FileSystem {
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
+  bool has_epoch_record() const override { return config_.database != SqlConfig::Database::sqlite; }
+  Result<StoredEpoch> read_epoch(Deadline deadline) override;
+  Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+
  private:
   // Mode of the tree-wide lock. Removes and renames take it exclusively, so that no file is created below a directory
   // that is being removed or moved.
@@ -105,6 +110,9 @@ class SqlFileSystem final : public FileSystem {
   // Runs `operation` in a transaction and commits if it succeeds. Retries the transaction on conflicts.
   template <typename Operation>
   std::invoke_result_t<Operation, FileTable&> transact(const Context& ctx, TreeLock tree_lock, Operation operation);
+
+  // Runs one statement outside a transaction, and retries it on conflicts other than a duplicate key.
+  Result<sql::QueryResult> run_alone(std::string_view statement, std::span<const sql::Param> params, Deadline deadline);
 
   // Converts a conflict that outlasted all retries into a timeout.
   static Error conflict_to_timeout(Error error);

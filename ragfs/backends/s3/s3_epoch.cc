@@ -1,0 +1,38 @@
+// S3FileSystem: the epoch record. Its version is its ETag. No two records are equal, so an ETag never returns.
+#include <fmt/format.h>
+
+#include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/s3_file_system.h"
+
+namespace ragfs::s3 {
+
+Result<StoredEpoch> S3FileSystem::read_epoch(Deadline deadline) {
+  const Context ctx{.deadline = deadline};
+  const auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(epoch_key(), 0, 0)));
+  if (!content) return std::unexpected(content.error());
+  if (!*content) return StoredEpoch();
+  // An empty version would mean that the record is missing. Without an ETag, it can be read but never replaced.
+  const std::string& etag = (*content)->meta.etag;
+  return StoredEpoch{(*content)->data.str(), etag.empty() ? "unknown" : etag};
+}
+
+Result<bool> S3FileSystem::swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) {
+  const Context ctx{.deadline = deadline};
+  const Result<bool> supported = supports_put_conditions(bucket_, ctx);
+  if (!supported) return std::unexpected(supported.error());
+  if (!*supported) {
+    return fail(ErrorCode::not_supported,
+                fmt::format("s3 PUT {}: the store does not enforce conditional writes", epoch_key()));
+  }
+  TrackedCall call{ctx};
+  const Bucket::PutResult written = bucket_.put(call, epoch_key(), bytes,
+                                                {.only_new = version.empty(),
+                                                 .only_if_etag = std::string(version),
+                                                 .content_type = "text/plain",
+                                                 .confirm = false});
+  if (written) return written->has_value();
+  if (written.error().code == ErrorCode::not_found && !version.empty()) return false;  // the record was deleted
+  return std::unexpected(written.error());
+}
+
+}  // namespace ragfs::s3
