@@ -1,6 +1,11 @@
 // DirectoryWatcher: reports the changes in a local directory tree, using inotify.
 //
-// Thread safety: the handlers run on the watcher's own thread. The object belongs to one thread at a time.
+// While the last state is "", every change is reported after it has happened, except writes through mmap() or through
+// another hard link, and new mount points. Changes of the temporary files and lock files of RAGFS are not reported.
+// Like localfs, a watcher stays with the directory that it has opened. If that is no longer at its path, or after any
+// other failure, it reports the reason and tries again later. After lost events it scans the tree again at once.
+// Thread safety: the handlers run in the constructor or on the watcher's own thread, one at a time. The object belongs
+// to one thread at a time.
 #pragma once
 
 #include <cstdint>
@@ -8,23 +13,30 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/coordination/watch/watch_budget.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
 
 struct WatchHandlers {
+  // `directory`: anything at or below the path may have changed.
   enum class Change : uint8_t { file, renamed_into_place, directory };
   // `path` is relative to the root. Returns false to receive the event again in 1 ms, because the path has an open
   // intent.
   std::function<bool(PathView path, Change change)> on_change;
-  // `reason` says why changes may be missed; "" = every directory is watched.
+  // `reason` says why changes may be missed; "" = every directory is watched. Called only if the state differs.
   std::function<void(std::string reason)> on_state;
+};
+
+struct WatchOptions {
+  WatchLimits limits;
+  int64_t retry_ms = 60'000;  // after a failure
 };
 
 class DirectoryWatcher {
  public:
-  // Reports failures through on_state.
-  DirectoryWatcher(std::string root, WatchHandlers handlers);
+  // Watches the first 1,000 directories and calls on_state before it returns. The rest are added in the background.
+  DirectoryWatcher(std::string root, WatchHandlers handlers, WatchOptions options = {});
   // No handler runs afterwards.
   ~DirectoryWatcher();
   // For a child of fork(). Afterwards, the object must be neither used nor destroyed.

@@ -1,0 +1,187 @@
+#include "ragfs/coordination/watch/watched_tree.h"
+
+#include <dirent.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <array>
+#include <cstring>
+#include <vector>
+
+#include "ragfs/coordination/remote_file_system.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+// IN_CLOSE_WRITE is absent, because RAGFS closes its own files after it has renamed them into place.
+constexpr uint32_t kWatchedEvents =
+    IN_CREATE | IN_DELETE | IN_MODIFY | IN_ATTRIB | IN_MOVED_FROM | IN_MOVED_TO | IN_MOVE_SELF | IN_EXCL_UNLINK;
+constexpr size_t kBufferBytes = 32 * 1024;
+
+// The names of ragfs/backends/local/temp_files.h, which no path can refer to. "x" is a hexadecimal digit.
+bool is_temp_file_name(std::string_view name) {
+  constexpr std::string_view kPattern = ".ragfs-tmp-xxxxxxxx-xxxxxxxx-xxxxxxxxxxxxxxxx";
+  return std::ranges::equal(name, kPattern, [](char actual, char expected) {
+    return expected == 'x' ? std::string_view("0123456789abcdef").contains(actual) : actual == expected;
+  });
+}
+
+std::string relative_name(const Path& path) { return path.view().is_root() ? "." : path.text().substr(1); }
+
+bool has_type(int directory_fd, const char* name, mode_t type) {
+  struct stat status = {};
+  return ::fstatat(directory_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0 && (status.st_mode & S_IFMT) == type;
+}
+
+std::unexpected<Error> scan_failure(int sys_errno, const Path& path) {
+  return std::unexpected(error_from_errno(sys_errno, "the directory " + path.text()));
+}
+
+}  // namespace
+
+Result<std::unique_ptr<WatchedTree>> WatchedTree::open(int root_fd, const WatchLimits& limits) {
+  std::unique_ptr<WatchedTree> tree(new WatchedTree(root_fd, limits));
+  if (Result<void> reserved = tree->budget_.reserve_instance(); !reserved) return std::unexpected(reserved.error());
+  const DeferFork defer_fork;
+  tree->inotify_ = OwnedFd(PosixFiles::system(), ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
+  if (!tree->inotify_) {
+    if (errno != EMFILE) return std::unexpected(error_from_errno(errno, "inotify"));
+    return fail(ErrorCode::full, "no inotify instance is left. Raise fs.inotify.max_user_instances or ulimit -n.");
+  }
+  tree->fork_guard_ = close_on_fork(tree->fd());
+  return tree;
+}
+
+Result<void> WatchedTree::scan(size_t max_directories) {
+  for (size_t count = 0; count < max_directories && !unscanned_.empty(); ++count) {
+    const Path path = std::move(unscanned_.front());
+    unscanned_.pop_front();
+    // The parent may have been removed since. If it exists again, its own scan finds this directory.
+    if (!path.view().is_root() && !watches_.contains(std::string(path.view().parent().text()))) continue;
+    if (Result<void> scanned = scan_directory(path); !scanned) return scanned;
+  }
+  return {};
+}
+
+Result<void> WatchedTree::scan_directory(const Path& path) {
+  const std::string name = relative_name(path);
+  const OwnedFd fd(PosixFiles::system(),
+                   ::openat(root_fd_, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!fd) {
+    const int error = errno;
+    // The parent's watch reports the change of a directory that is gone. Nothing is read from one that cannot be
+    // entered.
+    const bool harmless = error == ENOENT || error == ENOTDIR || error == ELOOP ||
+                          (error == EACCES && ::faccessat(root_fd_, name.c_str(), X_OK, AT_EACCESS) != 0);
+    if (harmless && !path.view().is_root()) return {};
+    return scan_failure(error, path);
+  }
+  if (is_on_remote_file_system(fd.get())) {
+    return fail(ErrorCode::not_supported,
+                fmt::format("the directory {} is on a file system that does not report changes, such as NFS or FUSE",
+                            path.text()));
+  }
+  if (Result<void> added = add_watch(path, fd.get()); !added) return added;
+  return queue_children(path, fd.get());
+}
+
+Result<void> WatchedTree::add_watch(const Path& path, int fd) {
+  if (Result<void> reserved = budget_.reserve_watches(watches_.size() + 1); !reserved) return reserved;
+  // inotify accepts only a path. This one names the directory that is listed next, even if it is being moved.
+  const std::string link = fmt::format("/proc/self/fd/{}", fd);
+  const int watch = ::inotify_add_watch(inotify_.get(), link.c_str(), kWatchedEvents);
+  if (watch < 0) {
+    if (errno == ENOSPC) return fail(ErrorCode::full, "no inotify watch is left. Raise fs.inotify.max_user_watches.");
+    return std::unexpected(error_from_errno(errno, link));
+  }
+  if (const auto known = watches_.find(path.text()); known != watches_.end()) {
+    if (known->second == watch) return {};
+    remove_watch(known);
+  }
+  watches_.emplace(path.text(), watch);
+  paths_.emplace(watch, path);
+  return {};
+}
+
+Result<void> WatchedTree::queue_children(const Path& path, int fd) {
+  alignas(dirent64) std::array<char, kBufferBytes> buffer;
+  while (true) {
+    const ssize_t size = PosixFiles::system().getdents64(fd, buffer.data(), buffer.size());
+    if (size == 0 || size == -ENOENT) return {};
+    if (size < 0) return scan_failure(static_cast<int>(-size), path);
+    for (const char* record = buffer.data(); record < buffer.data() + size;) {
+      uint16_t length = 0;
+      std::memcpy(&length, record + offsetof(dirent64, d_reclen), sizeof length);
+      const char type = record[offsetof(dirent64, d_type)];
+      const char* const name = record + offsetof(dirent64, d_name);
+      record += length;
+      if (type != DT_DIR && (type != DT_UNKNOWN || !has_type(fd, name, S_IFDIR))) continue;
+      // join() rejects "." and "..", and paths that are too long to be read.
+      if (Result<Path> child = Path::join(path, name)) unscanned_.push_back(std::move(*child));
+    }
+    if (Result<void> reserved = budget_.reserve_watches(unscanned_.size()); !reserved) return reserved;
+  }
+}
+
+void WatchedTree::remove_watch(std::map<std::string, int>::iterator watch) {
+  const auto [first, last] = paths_.equal_range(watch->second);
+  paths_.erase(std::find_if(first, last, [&](const auto& entry) { return entry.second.text() == watch->first; }));
+  if (!paths_.contains(watch->second)) ::inotify_rm_watch(inotify_.get(), watch->second);
+  watches_.erase(watch);
+}
+
+void WatchedTree::remove_subtree(const Path& path) {
+  if (const auto own = watches_.find(path.text()); own != watches_.end()) remove_watch(own);
+  const std::string prefix = path.text() + "/";
+  for (auto next = watches_.lower_bound(prefix); next != watches_.end() && next->first.starts_with(prefix);) {
+    remove_watch(next++);
+  }
+}
+
+void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string_view name, ChangeSet& changes) {
+  using Change = WatchHandlers::Change;
+  if (name.empty()) {
+    // The event concerns the watched directory itself. Only the root has no parent that reports it too.
+    if (directory.view().is_root() && (mask & IN_ATTRIB) != 0) {
+      unscanned_.push_back(directory);
+      changes.emplace(directory, Change::directory);
+    }
+    return;
+  }
+  const bool is_directory = (mask & IN_ISDIR) != 0;
+  if (is_temp_file_name(name) || (!is_directory && is_lock_file_name(name))) return;
+  const Result<Path> path = Path::join(directory, name);
+  if (!path) return;
+  if (is_directory) {
+    // The name may refer to a directory even after it was moved away, as with RENAME_EXCHANGE. New permissions may make
+    // more directories readable.
+    if ((mask & IN_ATTRIB) == 0) remove_subtree(*path);
+    if ((mask & IN_DELETE) == 0) unscanned_.push_back(*path);
+  }
+  // A new symlink can make paths below it exist.
+  const bool is_new_link = !is_directory && (mask & (IN_CREATE | IN_MOVED_TO)) != 0 &&
+                           has_type(root_fd_, relative_name(*path).c_str(), S_IFLNK);
+  const Change file_change = (mask & IN_MOVED_TO) != 0 ? Change::renamed_into_place : Change::file;
+  changes.emplace(*path, is_directory || is_new_link ? Change::directory : file_change);
+}
+
+bool WatchedTree::read_events(ChangeSet& changes) {
+  std::array<char, kBufferBytes> buffer;
+  const ssize_t size = ::read(inotify_.get(), buffer.data(), buffer.size());
+  if (size < 0) return errno == EAGAIN || errno == EINTR;
+  std::vector<Path> directories;  // a copy, because an event can remove watches
+  for (const char* record = buffer.data(); record < buffer.data() + size;) {
+    inotify_event event;
+    std::memcpy(&event, record, sizeof event);
+    const std::string_view name = event.len == 0 ? "" : record + sizeof event;
+    record += sizeof event + event.len;
+    if ((event.mask & (IN_Q_OVERFLOW | IN_UNMOUNT)) != 0) return false;
+    directories.clear();
+    for (auto [next, last] = paths_.equal_range(event.wd); next != last; ++next) directories.push_back(next->second);
+    for (const Path& directory : directories) handle_event(directory, event.mask, name, changes);
+  }
+  return budget_.reserve_watches(unscanned_.size()).has_value();
+}
+
+}  // namespace ragfs

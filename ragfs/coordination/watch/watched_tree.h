@@ -1,0 +1,56 @@
+// WatchedTree: an inotify instance with a watch on every directory of a tree. It turns events into changed paths.
+//
+// A directory is watched before it is listed, and before its children. Each subdirectory is therefore either found by
+// the listing or reported by an event. Symlinks are not followed. After any error, the object must be discarded.
+// Thread safety: not thread-safe.
+#pragma once
+
+#include <sys/inotify.h>
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <set>
+#include <unordered_map>
+#include <utility>
+
+#include "ragfs/coordination/watch/directory_watcher.h"
+
+namespace ragfs {
+
+using ChangeSet = std::set<std::pair<Path, WatchHandlers::Change>>;
+
+class WatchedTree {
+ public:
+  // Watches nothing before scan(). `root_fd` must outlive the result. Errors: full (a limit), system errors.
+  static Result<std::unique_ptr<WatchedTree>> open(int root_fd, const WatchLimits& limits);
+
+  // Readable while events are waiting.
+  int fd() const { return inotify_.get(); }
+  // False if a directory is still to be scanned.
+  bool is_complete() const { return unscanned_.empty(); }
+  // Watches and lists up to `max_directories`. Errors: full (a limit), not_supported (the file system), system errors.
+  Result<void> scan(size_t max_directories);
+  // Adds one batch of the waiting events to `changes`, without blocking. Returns false if events were lost.
+  bool read_events(ChangeSet& changes);
+
+ private:
+  WatchedTree(int root_fd, const WatchLimits& limits) : root_fd_(root_fd), budget_(limits) {}
+  Result<void> scan_directory(const Path& path);
+  Result<void> add_watch(const Path& path, int fd);
+  Result<void> queue_children(const Path& path, int fd);
+  void remove_watch(std::map<std::string, int>::iterator watch);
+  void remove_subtree(const Path& path);
+  void handle_event(const Path& directory, uint32_t mask, std::string_view name, ChangeSet& changes);
+
+  const int root_fd_;
+  WatchBudget budget_;
+  OwnedFd inotify_;
+  ForkGuard fork_guard_;
+  std::deque<Path> unscanned_{Path()};  // counts against the budget
+  std::map<std::string, int> watches_;  // by path
+  // A watch has several paths with bind mounts, and while the event of a move is waiting.
+  std::unordered_multimap<int, Path> paths_;
+};
+
+}  // namespace ragfs
