@@ -17,6 +17,10 @@
 
 namespace ragfs {
 
+// How long commit() tries. The shorter time is for a mutation that has failed, and therefore promises nothing.
+inline constexpr int64_t kCommitTimeoutMs = 30'000;
+inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
+
 struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
   std::string reason;  // for the mode `revalidate`: the cause and the remedy
@@ -28,7 +32,7 @@ struct CoordinationStatus {
 
 struct CoordinatorOptions {
   ObjectId root = 0;   // the subtree of the tree's root, which the marks for a floor name
-  bool caches = true;  // false: the node only writes, so it needs no `caching` lock and no polls
+  bool caches = true;  // false: the node only writes, and does nothing before its first write
   const Clock* clock = &boot_clock();
   // Called without a lock when the mode or the reason changes, from any thread and possibly from the constructor.
   std::function<void(const CoordinationStatus&)> on_change;
@@ -62,7 +66,7 @@ class Coordinator {
   };
   // Announces a mutation of `objects`, after waiting for foreign caching nodes. More than kMaxLogObjects are replaced
   // by the root. `covering`: the files to write through, and the subtrees at and above them.
-  // Errors: timeout, unavailable; the backend must then not be called.
+  // Errors: timeout, unavailable, those of reading the epoch record; the backend must then not be called.
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
 
   struct Committed {
@@ -71,9 +75,10 @@ class Coordinator {
   };
   // Ends the mutation, whatever the backend returned, and waits until no node can serve an older entry.
   // `discovered`: objects found only by the backend call, such as a symlink's target. `may_land_for_ms`: how long a
-  // call with an unknown outcome may still take effect, or 0. It ignores interrupts, and tries for 30 s.
+  // call with an unknown outcome may still take effect, or 0. It ignores interrupts, and tries for `timeout_ms`.
   // Errors: cache_not_updated.
-  Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms);
+  Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
+ int64_t timeout_ms = kCommitTimeoutMs);
 
   // Appends a mark, so that older entries of `objects` are revalidated by this node. If that fails, is_current() is
   // false until the floor has been raised.
@@ -81,12 +86,13 @@ class Coordinator {
   // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor. For `shared` and the watcher.
   void set_unwatched(std::string reason);
   CoordinationStatus status() const;
-  // For a child of fork(). Afterwards, is_current() is false, and the object must be neither used nor destroyed.
+  // For a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may be
+  // called. The destructor then frees nothing.
   void abandon_in_child() noexcept;
 
  private:
   struct Parts;
-  const std::unique_ptr<Parts> parts_;
+  std::unique_ptr<Parts> parts_;
 };
 
 }  // namespace ragfs

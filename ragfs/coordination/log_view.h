@@ -3,13 +3,13 @@
 // It holds a record per object with the position of its last commit, the open intents, and a floor: the position before
 // which the node may have missed changes. Records are never dropped; they share a table of fixed size, and a collision
 // costs a revalidation.
-// Thread safety: now(), check() and subtrees_changed_since() take no lock and may be called from any thread. The caller
+// Thread safety: the noexcept methods take no lock and may be called from any thread. The caller
 // serializes all other methods.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstdint>
-#include <memory>
 #include <span>
 #include <unordered_map>
 #include <vector>
@@ -37,13 +37,18 @@ class LogView {
  public:
   LogView();
   ~LogView();
+  LogView(const LogView&) = delete;
+  LogView& operator=(const LogView&) = delete;
 
   // The stamp for a fill that starts now. It is published after the records up to its position.
   Stamp now() const noexcept;
   // Checks the epoch, the floor and the record of one object. Returns `revalidate` if it races with reset().
   Freshness check(ObjectId object, Stamp stamp) const noexcept;
-  // False if no subtree has an open intent or a record above `position`. One load; lets a hit skip its ancestors.
-  bool subtrees_changed_since(uint64_t position) const noexcept;
+  // False if check() would return `valid` for every subtree. It lets a hit skip the ancestors of its path.
+  bool subtrees_changed_since(Stamp stamp) const noexcept;
+  // The position of the last applied entry, or 0 after reset().
+  uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
+  bool has_open_intents() const { return !open_intents_.empty(); }
 
   // Forgets everything. Nothing is valid before the next apply().
   void reset(uint64_t epoch);
@@ -56,9 +61,45 @@ class LogView {
   void raise_floor(uint64_t mark_position);
 
   // Watches `covering` until end_watch(), which returns false after a gap, a reset, or any commit, expiry or mark
-  // that names one of them, except the commit of `intent_id`.
+  // that names one of them, except the commit of `intent_id`. Entries before that intent do not count.
   void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_watch(uint64_t intent_id);
+
+ private:
+  static constexpr uint64_t kNoPosition = UINT64_MAX;  // above every stamp
+
+  // A bound for all records of one kind of object: files and listings, or subtrees.
+  struct Summary {
+    uint64_t highest_record = 0;
+    size_t open_objects = 0;
+  };
+  struct Watch {
+    uint64_t intent_id;
+    std::vector<ObjectId> covering;  // sorted
+    bool disturbed;
+  };
+
+  bool is_unchanged_since(size_t kind, Stamp stamp) const noexcept;
+  void apply_entry(const LogEntry& entry);
+  void apply_gap(const LogReply& reply);
+  void raise_record(ObjectId object, uint64_t position, uint64_t tag);
+  void open_intent(const LogEntry& intent);
+  void close_objects(std::span<const ObjectId> objects);
+  void disturb_watches(const LogEntry& entry);
+  void publish_summaries();
+
+  // Read by lookups.
+  std::atomic<uint64_t>* const records_;
+  std::atomic<uint64_t> resets_{0};  // a sequence lock: odd during reset()
+  std::atomic<uint64_t> epoch_{0};
+  std::atomic<uint64_t> position_{0};
+  std::atomic<uint64_t> floor_{kNoPosition};
+  std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};  // by kind: the lowest safe stamp
+
+  std::array<Summary, 2> summaries_;
+  std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
+  std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
+  std::vector<Watch> watches_;                                        // one for each running write
 };
 
 }  // namespace ragfs

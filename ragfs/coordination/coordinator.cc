@@ -1,0 +1,113 @@
+#include "ragfs/coordination/coordinator.h"
+
+#include <utility>
+
+#include "ragfs/base/random.h"
+#include "ragfs/coordination/lease_renewer.h"
+#include "ragfs/coordination/mutation_announcer.h"
+#include "ragfs/coordination/ring_log.h"
+
+namespace ragfs {
+namespace {
+
+// For a tree that no other process can reach.
+class PrivateLogSource final : public LogSource {
+ public:
+  explicit PrivateLogSource(const Clock& clock) {
+    grant_.epoch = random_u64() | 1;
+    grant_.mode = CoordinationMode::host;
+    grant_.log = private_ring(clock);
+  }
+  Result<LogGrant> acquire(LogNeed, uint64_t, Deadline) override { return grant_; }
+
+ private:
+  LogGrant grant_;
+};
+
+}  // namespace
+
+struct Coordinator::Parts {
+  Parts(std::unique_ptr<LogSource> source, CoordinatorOptions given)
+      : options(std::move(given)),
+        needs_thread(source != nullptr),
+        follower(options),
+        epochs(needs_thread ? std::move(source) : std::make_unique<PrivateLogSource>(*options.clock), follower),
+        announcer(options, follower, epochs),
+        renewer(options, follower, epochs) {}
+
+  const CoordinatorOptions options;
+  const bool needs_thread;
+  bool abandoned = false;
+  LogFollower follower;
+  EpochTracker epochs;
+  MutationAnnouncer announcer;
+  LeaseRenewer renewer;  // last, because its thread uses the others
+};
+
+Coordinator::Intent::Intent(std::unique_ptr<State> state) : state_(std::move(state)) {}
+Coordinator::Intent::Intent(Intent&&) noexcept = default;
+Coordinator::Intent& Coordinator::Intent::operator=(Intent&&) noexcept = default;
+Coordinator::Intent::~Intent() = default;
+
+Coordinator::Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions options)
+    : parts_(std::make_unique<Parts>(std::move(source), std::move(options))) {
+  if (!parts_->options.caches) return;
+  parts_->renewer.join_log();
+  parts_->follower.report_change();
+  if (parts_->needs_thread) parts_->renewer.start();
+}
+
+Coordinator::~Coordinator() {
+  if (parts_->abandoned) (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
+}
+
+bool Coordinator::is_current() const noexcept { return parts_->follower.is_current(); }
+
+bool Coordinator::make_current(Deadline deadline) {
+  if (is_current()) return true;
+  if (parts_->abandoned || !parts_->options.caches) return false;
+  if (parts_->needs_thread) parts_->renewer.start();
+  const bool is_covered = parts_->renewer.renew_for_read(LeaseRenewer::kReadRingTimeoutMs, deadline);
+  parts_->follower.report_change();
+  return is_covered;
+}
+
+const LogView& Coordinator::view() const { return parts_->follower.view(); }
+
+Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,
+                                               Deadline deadline) {
+  if (parts_->needs_thread) parts_->renewer.start();
+  parts_->renewer.note_use();
+  auto state = parts_->announcer.begin(std::move(objects), std::move(covering), deadline);
+  parts_->follower.report_change();
+  if (!state) return std::unexpected(std::move(state).error());
+  return Intent(*std::move(state));
+}
+
+Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<const ObjectId> discovered,
+                                                   int64_t may_land_for_ms, int64_t timeout_ms) {
+  auto committed = parts_->announcer.commit(*intent.state_, discovered, may_land_for_ms, Deadline::in_ms(timeout_ms));
+  parts_->follower.report_change();
+  return committed;
+}
+
+void Coordinator::suspect(std::span<const ObjectId> objects) {
+  parts_->follower.suspect(objects, LeaseRenewer::kMarkRingTimeoutMs);
+  parts_->follower.report_change();
+}
+
+void Coordinator::set_unwatched(std::string reason) {
+  parts_->follower.set_unwatched(std::move(reason));
+  // The floor is raised now, so that the values of later writes are stored above it.
+  if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
+  parts_->follower.report_change();
+}
+
+CoordinationStatus Coordinator::status() const { return parts_->follower.status(); }
+
+void Coordinator::abandon_in_child() noexcept {
+  parts_->abandoned = true;
+  parts_->follower.abandon_in_child();
+}
+
+}  // namespace ragfs

@@ -1,0 +1,66 @@
+#include "ragfs/coordination/epoch_tracker.h"
+
+#include <utility>
+
+namespace ragfs {
+namespace {
+
+// A later answer would grant a lease that has already ended.
+constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
+// Includes the attempts to open a log and to change the record.
+constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
+
+}  // namespace
+
+EpochTracker::EpochTracker(std::unique_ptr<LogSource> source, LogFollower& follower)
+    : source_(std::move(source)), follower_(follower) {}
+
+void EpochTracker::renew_for_read(int64_t at_ns, Deadline deadline) {
+  const auto is_needed = [&] {
+    const std::shared_ptr<LogSession> session = follower_.session();
+    return session == nullptr || (session->epoch_lease_until_ns <= at_ns && !follower_.is_blocked());
+  };
+  if (!is_needed()) return;
+  const Deadline timeout = Deadline::in_ms(kReaderRenewalTimeoutMs);
+  gate_.run(Deadline::earlier(deadline, timeout), [&] {
+    if (is_needed()) (void)acquire(LogNeed::read, 0, timeout, deadline);
+  });
+}
+
+void EpochTracker::renew_in_background() {
+  gate_.run(Deadline::in_ms(0), [&] {
+    const Deadline timeout = Deadline::in_ms(kBackgroundRenewalTimeoutMs);
+    (void)acquire(LogNeed::background, follower_.lost_epoch(), timeout, Deadline::never());
+  });
+}
+
+Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_ns, const LogSession* failed,
+                                                                    Deadline deadline) {
+  Result<std::shared_ptr<LogSession>> result;
+  const auto current_suffices = [&] {
+    result = follower_.session();
+    const LogSession* const session = result->get();
+    return session != nullptr && session != failed && session->grant.may_write && session->epoch_lease_until_ns > at_ns;
+  };
+  if (current_suffices()) return result;
+  const bool entered = gate_.run(deadline, [&] {
+    if (current_suffices()) return;
+    result = acquire(LogNeed::write, failed != nullptr ? failed->grant.epoch : 0, Deadline::never(), deadline);
+    // A missing record grants a lease that ends at the time of the request, which may equal `at_ns`.
+    if (result && (!(*result)->grant.may_write || (*result)->epoch_lease_until_ns < at_ns)) {
+      result = fail(ErrorCode::unavailable, "the epoch record does not permit writes yet");
+    }
+  });
+  if (!entered) return fail(ErrorCode::timeout, "timed out while waiting for the epoch record");
+  return result;
+}
+
+Result<std::shared_ptr<LogSession>> EpochTracker::acquire(LogNeed need, uint64_t failed, Deadline timeout,
+                                                          Deadline deadline) {
+  Result<LogGrant> grant = source_->acquire(need, failed, Deadline::earlier(timeout, deadline));
+  if (grant) return follower_.adopt(*std::move(grant));
+  if (!caller_gave_up(deadline)) follower_.note_source_failure(grant.error());
+  return std::unexpected(std::move(grant).error());
+}
+
+}  // namespace ragfs

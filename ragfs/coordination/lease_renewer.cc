@@ -1,0 +1,137 @@
+#include "ragfs/coordination/lease_renewer.h"
+
+#include <algorithm>
+#include <system_error>
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kRenewerTickMs = 500;
+constexpr int64_t kRecentReadMs = 1'000;
+constexpr int64_t kRecentUseMs = 60'000;
+// Ticks between two reads of the epoch record: by a node in use, and by an idle node that cannot serve hits.
+constexpr int64_t kBusyRenewalTicks = 2;
+constexpr int64_t kIdleRenewalTicks = 10;
+
+}  // namespace
+
+LeaseRenewer::LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs)
+    : options_(options), follower_(follower), epochs_(epochs) {}
+
+LeaseRenewer::~LeaseRenewer() {
+  const MutexLock lock(mutex_);
+  stopping_ = true;
+  wakeup_.notify_all();
+}
+
+void LeaseRenewer::start() {
+  if (started_.load() || started_.exchange(true)) return;
+  try {
+    thread_ = Thread([this] { run(); });
+  } catch (const std::system_error&) {
+    started_ = false;  // the next call tries again
+  }
+}
+
+void LeaseRenewer::join_log() {
+  const int64_t start_ns = options_.clock->monotonic_ns();
+  epochs_.renew_for_read(start_ns, Deadline::never());
+  catch_up(start_ns, kMarkRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
+  // A pending epoch or a failure at the start is then retried soon.
+  if (follower_.is_blocked()) note_use();
+}
+
+bool LeaseRenewer::renew_for_read(int64_t ring_timeout_ms, Deadline deadline) {
+  if (follower_.is_blocked()) return false;
+  const int64_t start_ns = options_.clock->monotonic_ns();
+  epochs_.renew_for_read(start_ns, deadline);
+  if (follower_.is_blocked()) return false;
+  catch_up(start_ns, ring_timeout_ms, Deadline::earlier(deadline, Deadline::in_ms(LogFollower::kRequestTimeoutMs)),
+           deadline);
+  if (!polls_ahead_.load() && started_.load() && !follower_.session()->is_ring) {
+    const MutexLock lock(mutex_);
+    wakeup_requested_ = true;
+    wakeup_.notify_all();
+  }
+  return follower_.covers(start_ns);
+}
+
+void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline) {
+  poll_gate_.run(wait, [&] {
+    const std::shared_ptr<LogSession> session = follower_.session();
+    // Threads that have waited for a poll also share its failure.
+    if (session == nullptr || session->grant.log == nullptr || poll_failed_at_ns_ > at_ns) return;
+    if (!follower_.has_presence_lease(at_ns)) follower_.renew_presence_lease(*session);
+    bool succeeded = true;
+    if (follower_.needs_new_floor() && !follower_.is_blocked()) {
+      succeeded = follower_.raise_floor(*session, ring_timeout_ms, deadline);
+    } else if (!follower_.is_synchronized(at_ns)) {
+      succeeded = follower_.exchange(*session, nullptr, ring_timeout_ms, deadline).has_value();
+    }
+    if (!succeeded && !caller_gave_up(deadline)) poll_failed_at_ns_ = options_.clock->monotonic_ns();
+  });
+}
+
+void LeaseRenewer::run() {
+  const InterruptScope stop([this] { return stopping_.load(); });
+  Deadline next_tick = Deadline::in_ms(kRenewerTickMs);
+  Deadline next_poll = Deadline::never();
+  while (sleep_until(Deadline::earlier(next_tick, next_poll))) {
+    const bool was_read = follower_.take_was_read();
+    if (was_read) recently_read_until_ = Deadline::in_ms(kRecentReadMs);
+    if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(kRecentUseMs);
+    if (next_tick.expired()) {
+      next_tick = Deadline::in_ms(kRenewerTickMs);
+      tick();
+    }
+    next_poll = poll_ahead();
+    polls_ahead_ = !next_poll.is_never();
+    follower_.report_change();
+  }
+}
+
+void LeaseRenewer::tick() {
+  bool is_gone = follower_.lost_epoch() != 0;
+  bool is_leased = true;
+  bool has_log = false;
+  // The session is released before the renewal, because its presence locks would be foreign to the next session.
+  if (const std::shared_ptr<LogSession> session = follower_.session()) {
+    has_log = session->grant.log != nullptr;
+    is_gone = is_gone || (has_log && session->grant.log->is_replaced());
+    is_leased = session->epoch_lease_until_ns != INT64_MAX;
+    if (has_log && options_.caches) follower_.renew_presence_lease(*session);
+  }
+  const bool is_used = !recently_used_until_.expired();
+  const bool is_wanted = !has_log || (is_leased && (is_used || follower_.needs_epoch_record()));
+  const bool is_due = ++ticks_since_renewal_ >= (is_used ? kBusyRenewalTicks : kIdleRenewalTicks);
+  if (is_gone || (is_wanted && is_due)) {
+    ticks_since_renewal_ = 0;
+    epochs_.renew_in_background();
+  }
+  if (!options_.caches || stopping_) return;
+  catch_up(options_.clock->monotonic_ns(), kReadRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
+}
+
+Deadline LeaseRenewer::poll_ahead() {
+  if (recently_read_until_.expired() || follower_.is_blocked() || !options_.caches || stopping_) return {};
+  const std::shared_ptr<LogSession> session = follower_.session();
+  if (session->is_ring) return {};
+  const int64_t interval_ns = std::max(session->grant.read_lease_ns / 2, kNsPerMs / 2);
+  const Deadline next = Deadline::in_ns(interval_ns);
+  // The lease must last until the next poll has been answered.
+  const int64_t needed_until_ns = options_.clock->monotonic_ns() + interval_ns + interval_ns / 2;
+  if (session->grant.log != nullptr && !follower_.is_synchronized(needed_until_ns)) {
+    poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.exchange(*session, nullptr, 0, Deadline::never()); });
+  }
+  return next;
+}
+
+bool LeaseRenewer::sleep_until(Deadline deadline) {
+  const MutexLock lock(mutex_);
+  while (!stopping_ && !wakeup_requested_ && wakeup_.wait_until(mutex_, deadline)) {
+  }
+  wakeup_requested_ = false;
+  return !stopping_;
+}
+
+}  // namespace ragfs

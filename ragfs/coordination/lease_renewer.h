@@ -1,0 +1,67 @@
+// LeaseRenewer: decides when a node renews its leases: on demand for a read, and ahead of time in the background.
+//
+// An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
+// if it may be behind. It reads the epoch record only if it was used during the last minute, or cannot serve hits.
+// Thread safety: all methods may be called concurrently.
+#pragma once
+
+#include <atomic>
+
+#include "ragfs/base/thread.h"
+#include "ragfs/coordination/epoch_tracker.h"
+
+namespace ragfs {
+
+class LeaseRenewer {
+ public:
+  // How long a read waits for the lock of a ring before it revalidates.
+  static constexpr int64_t kReadRingTimeoutMs = 1;
+  // The same for a mark outside a read.
+  static constexpr int64_t kMarkRingTimeoutMs = 100;
+
+  // The arguments must outlive the renewer.
+  LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
+  // Interrupts a running request of the background thread.
+  ~LeaseRenewer();
+
+  // Starts the background thread, unless it is running. Without it, a node is slower but never stale.
+  void start();
+  // Obtains the first leases.
+  void join_log();
+  // Renews what is needed to cover a read that starts now. Returns false if that failed.
+  bool renew_for_read(int64_t ring_timeout_ms, Deadline deadline);
+  // Keeps the epoch lease renewed for a minute.
+  void note_use() { was_used_.store(true, std::memory_order_relaxed); }
+
+ private:
+  // Obtains a presence lease, a floor and a read lease that cover `at_ns`, as far as they are missing.
+  void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
+  void run();
+  void tick();
+  // Polls Redis before the read lease ends. Returns the time of the next poll.
+  Deadline poll_ahead();
+  bool sleep_until(Deadline deadline);
+
+  const CoordinatorOptions& options_;
+  LogFollower& follower_;
+  EpochTracker& epochs_;
+
+  SerialGate poll_gate_;
+  int64_t poll_failed_at_ns_ = INT64_MIN;  // used inside poll_gate_
+  std::atomic<bool> was_used_{false};
+  std::atomic<bool> polls_ahead_{false};
+  std::atomic<bool> started_{false};
+  std::atomic<bool> stopping_{false};
+
+  // Used by the background thread only.
+  Deadline recently_read_until_ = Deadline::at_ns(0);
+  Deadline recently_used_until_ = Deadline::at_ns(0);
+  int64_t ticks_since_renewal_ = 0;
+
+  Mutex mutex_;
+  CondVar wakeup_;
+  bool wakeup_requested_ RAGFS_GUARDED_BY(mutex_) = false;
+  Thread thread_;  // last, so that it is joined first
+};
+
+}  // namespace ragfs

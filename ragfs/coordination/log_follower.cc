@@ -1,0 +1,322 @@
+#include "ragfs/coordination/log_follower.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxRecentRings = 8;
+// Only a request to the log expires an intent. Readers of a ring therefore poll this often while one is open.
+constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
+
+// The part of a lease that its holder may use if clock rates differ by up to 1 %.
+constexpr int64_t usable_lease_ns(int64_t lease_ns) { return std::max<int64_t>(lease_ns - lease_ns / 100, 1); }
+
+}  // namespace
+
+LogSession::LogSession(LogGrant granted)
+    : grant(std::move(granted)),
+      is_ring(grant.log != nullptr && grant.log->shared_head() != nullptr),
+      epoch_lease_until_ns(grant.valid_until_ns) {}
+
+bool caller_gave_up(Deadline deadline) {
+  const InterruptScope* const scope = InterruptScope::current();
+  return deadline.expired() || (scope != nullptr && scope->interrupted());
+}
+
+const std::string& LogFollower::Problems::first() const {
+  for (const std::string* problem : {&unwatched, &source, &grant, &log}) {
+    if (!problem->empty()) return *problem;
+  }
+  return presence;
+}
+
+LogFollower::LogFollower(const CoordinatorOptions& options)
+    : options_(options), clock_(*options.clock), id_sequence_(random_u64()) {
+  problems_.grant = "this process has not joined the invalidation log yet";
+}
+
+// --- Reads ---
+
+int64_t LogFollower::read_lease_until_ns() const {
+  if (!rule_enabled(Rule::kReadLease)) return INT64_MAX;
+  if (!session_->is_ring) return synchronized_at_ns_ + usable_lease_ns(session_->grant.read_lease_ns);
+  return view_.has_open_intents() ? synchronized_at_ns_ + kOpenIntentPollNs : INT64_MAX;
+}
+
+int64_t LogFollower::other_leases_until_ns() const {
+  if (!options_.caches || !problems_.first().empty() || floors_raised_ != floors_required_) return INT64_MIN;
+  if (!rule_enabled(Rule::kReaderChecksEpoch)) return presence_until_ns_;
+  return std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
+}
+
+bool LogFollower::has_read_lease(int64_t start_ns) const {
+  return synchronized_at_ns_ > start_ns || (read_lease_until_ns() > start_ns && is_at_head());
+}
+
+bool LogFollower::covers(int64_t start_ns) const {
+  const MutexLock lock(mutex_);
+  return other_leases_until_ns() > start_ns && has_read_lease(start_ns);
+}
+
+bool LogFollower::is_synchronized(int64_t start_ns) const {
+  const MutexLock lock(mutex_);
+  return session_ != nullptr && problems_.log.empty() && has_read_lease(start_ns);
+}
+
+void LogFollower::publish() {
+  const int64_t until_ns = other_leases_until_ns();
+  current_until_ns_.store(until_ns == INT64_MIN ? until_ns : std::min(until_ns, read_lease_until_ns()),
+                          std::memory_order_release);
+  blocked_.store(!problems_.first().empty(), std::memory_order_release);
+}
+
+// --- The epoch lease ---
+
+std::shared_ptr<LogSession> LogFollower::session() const {
+  const MutexLock lock(mutex_);
+  return session_;
+}
+
+std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
+  if (!grant.may_write) grant.log = nullptr;
+  // Destroyed after the mutex is released, because they close files.
+  std::shared_ptr<LogSession> previous;
+  std::shared_ptr<InvalidationLog> oldest_ring;
+  const MutexLock lock(mutex_);
+  if (grant.valid_until_ns != INT64_MAX) ++reported_.record_reads;
+  set_problem(problems_.source, "");
+  if (grant.log != nullptr) {
+    set_problem(problems_.grant, "");
+  } else {
+    set_problem(problems_.grant, grant.reason.empty() ? "the tree has no invalidation log" : grant.reason);
+  }
+  previous = session_;
+  if (previous != nullptr && previous->grant.epoch == grant.epoch && previous->grant.log == grant.log &&
+      previous->grant.may_write == grant.may_write) {
+    session_->epoch_lease_until_ns = grant.valid_until_ns;
+  } else {
+    start_session(std::move(grant));
+  }
+  if (recent_rings_.size() > kMaxRecentRings) {
+    oldest_ring = std::move(recent_rings_.front());
+    recent_rings_.pop_front();
+  }
+  publish();
+  return session_;
+}
+
+void LogFollower::start_session(LogGrant grant) {
+  current_until_ns_ = INT64_MIN;  // before the view changes
+  if (session_ != nullptr && session_->grant.epoch != grant.epoch) ++reported_.epoch_changes;
+  session_ = std::make_shared<LogSession>(std::move(grant));
+  const LogGrant& granted = session_->grant;
+  view_.reset(granted.log != nullptr ? granted.epoch : 0);
+  shared_head_ = session_->is_ring ? granted.log->shared_head() : nullptr;
+  if (session_->is_ring) recent_rings_.push_back(granted.log);
+  synchronized_at_ns_ = INT64_MIN;
+  presence_until_ns_ = granted.presence != nullptr ? INT64_MIN : INT64_MAX;
+  ++floors_required_;
+  log_is_lost_ = false;
+  problems_.log.clear();
+  problems_.presence.clear();
+  status_changed_ = true;
+}
+
+void LogFollower::note_source_failure(const Error& error) {
+  const int64_t now_ns = clock_.monotonic_ns();
+  const MutexLock lock(mutex_);
+  ++reported_.record_reads;
+  if (session_ != nullptr && session_->epoch_lease_until_ns > now_ns) return;
+  // The first error stays, so that retries with other messages are not reported as changes.
+  if (problems_.source.empty()) set_problem(problems_.source, "cannot read the epoch record: " + error.text());
+  publish();
+}
+
+uint64_t LogFollower::lost_epoch() const {
+  const MutexLock lock(mutex_);
+  return log_is_lost_ ? session_->grant.epoch : 0;
+}
+
+bool LogFollower::needs_epoch_record() const {
+  const MutexLock lock(mutex_);
+  return !problems_.source.empty() || !problems_.log.empty();
+}
+
+// --- The log ---
+
+uint64_t LogFollower::next_id() {
+  // mix64() is a bijection, so an ID never repeats in this node. It is cheaper than a system call.
+  const uint64_t id = mix64(id_sequence_++);
+  return id != 0 ? id : mix64(id_sequence_++);
+}
+
+Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
+                                       Deadline deadline) {
+  // A node that does not cache has no view. It always asks for a gap, whose reply is short.
+  const Stamp applied = view_.now();
+  const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;
+  const int64_t sent_ns = clock_.monotonic_ns();
+  const Deadline timeout = Deadline::in_ms(session.is_ring ? ring_timeout_ms : kRequestTimeoutMs);
+  Result<LogReply> reply = session.grant.log->exchange(after, entry, Deadline::earlier(deadline, timeout));
+  if (!reply) {
+    if (!caller_gave_up(deadline)) note_log_failure(session, reply.error());
+    return reply;
+  }
+  RAGFS_PAUSE_POINT("log.before_apply");
+  const MutexLock lock(mutex_);
+  if (entry == nullptr) ++reported_.polls;
+  if (session_.get() != &session) return reply;
+  if (options_.caches) {
+    if (reply->gap && after != 0) ++reported_.gaps;
+    view_.apply(*reply);
+  }
+  synchronized_at_ns_ = std::max(synchronized_at_ns_, sent_ns);
+  if (!log_is_lost_ && !problems_.log.empty()) set_problem(problems_.log, "");
+  publish();
+  return reply;
+}
+
+void LogFollower::note_log_failure(const LogSession& session, const Error& error) {
+  const bool is_lost = error.code == ErrorCode::not_found;
+  if (session.is_ring && !is_lost) return;  // another process holds the ring's lock, usually only for a moment
+  const MutexLock lock(mutex_);
+  if (session_.get() != &session) return;
+  log_is_lost_ = log_is_lost_ || is_lost;
+  if (problems_.log.empty()) set_problem(problems_.log, "cannot use the invalidation log: " + error.text());
+  publish();
+}
+
+void LogFollower::begin_watch(uint64_t intent_id, std::vector<ObjectId> covering) {
+  const MutexLock lock(mutex_);
+  view_.begin_watch(intent_id, std::move(covering));
+}
+
+bool LogFollower::end_watch(uint64_t intent_id) {
+  const MutexLock lock(mutex_);
+  return view_.end_watch(intent_id);
+}
+
+// --- Changes that are not in the log ---
+
+bool LogFollower::has_presence_lease(int64_t at_ns) const {
+  const MutexLock lock(mutex_);
+  return presence_until_ns_ > at_ns;
+}
+
+void LogFollower::renew_presence_lease(const LogSession& session) {
+  if (session.grant.presence == nullptr) return;
+  const int64_t sent_ns = clock_.monotonic_ns();
+  const Result<void> probe = session.grant.presence->probe_for_writers();
+  const int64_t answered_ns = clock_.monotonic_ns();
+  const MutexLock lock(mutex_);
+  if (session_.get() != &session) return;
+  set_problem(problems_.presence, probe ? "" : probe.error().message);
+  if (probe) {
+    // A foreign writer may have come and gone while there was no lease.
+    if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) ++floors_required_;
+    presence_until_ns_ = std::max(presence_until_ns_, sent_ns + usable_lease_ns(kLeaseMs * kNsPerMs));
+  } else {
+    presence_until_ns_ = INT64_MIN;
+  }
+  publish();
+}
+
+void LogFollower::require_new_floor() {
+  const MutexLock lock(mutex_);
+  ++floors_required_;
+  publish();
+}
+
+bool LogFollower::needs_new_floor() const {
+  const MutexLock lock(mutex_);
+  return floors_raised_ != floors_required_;
+}
+
+bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
+  const uint64_t required = [&] {
+    const MutexLock lock(mutex_);
+    return floors_required_;
+  }();
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = {options_.root}};
+  const Result<LogReply> reply = exchange(session, &mark, ring_timeout_ms, deadline);
+  const MutexLock lock(mutex_);
+  if (!reply || session_.get() != &session) return false;
+  view_.raise_floor(reply->head);
+  floors_raised_ = std::max(floors_raised_, required);
+  publish();
+  return true;
+}
+
+void LogFollower::suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
+  if (!options_.caches || objects.empty()) return;
+  const std::shared_ptr<LogSession> used = session();
+  // While hits are revalidated anyway, one later mark can replace many, and nothing waits for a failing log.
+  if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
+    return require_new_floor();
+  }
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = {objects.begin(), objects.end()}};
+  const Result<LogReply> reply = exchange(*used, &mark, ring_timeout_ms, Deadline::never());
+  if (!reply) return require_new_floor();
+  const MutexLock lock(mutex_);
+  // A later session has a later floor.
+  if (session_ == used) view_.suspect(objects, reply->head);
+}
+
+void LogFollower::set_unwatched(std::string reason) {
+  const MutexLock lock(mutex_);
+  if (reason.empty() && !problems_.unwatched.empty()) ++floors_required_;
+  set_problem(problems_.unwatched, std::move(reason));
+  publish();
+}
+
+// --- Status ---
+
+void LogFollower::set_problem(std::string& problem, std::string text) {
+  if (problem == text) return;
+  problem = std::move(text);
+  status_changed_ = true;
+}
+
+CoordinationStatus LogFollower::current_status() const {
+  CoordinationStatus status = reported_;
+  status.reason = problems_.first();
+  status.mode = status.reason.empty() ? session_->grant.mode : CoordinationMode::revalidate;
+  return status;
+}
+
+CoordinationStatus LogFollower::status() const {
+  const MutexLock lock(mutex_);
+  return current_status();
+}
+
+void LogFollower::report_change() {
+  while (status_changed_.load() && options_.on_change) {
+    CoordinationStatus status;
+    {
+      const MutexLock lock(mutex_);
+      if (reporting_) return;  // that thread checks again after its call
+      status_changed_ = false;
+      status = current_status();
+      if (status.mode == reported_.mode && status.reason == reported_.reason) return;
+      reported_ = status;
+      reporting_ = true;
+    }
+    options_.on_change(status);
+    const MutexLock lock(mutex_);
+    reporting_ = false;
+  }
+}
+
+void LogFollower::abandon_in_child() noexcept {
+  current_until_ns_ = INT64_MIN;
+  blocked_ = true;
+}
+
+}  // namespace ragfs

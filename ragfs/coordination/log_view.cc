@@ -1,0 +1,207 @@
+// A record is one word: the position in bits 16 to 63, the open flag in bit 15, and a tag in bits 0 to 14. The tag is
+// part of the hash of the object that raised the position last, or kSuspectTag. The position only increases, so it
+// bounds all objects that share the word. The open flag also applies to all of them.
+//
+// Only one thread stores at a time. It changes the records, then the summaries, and then the position, each with
+// release order. A thread that has seen a position therefore sees the effects of all entries up to it.
+#include "ragfs/coordination/log_view.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <new>
+#include <utility>
+
+#include "ragfs/coordination/rules.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kRecordCount = size_t{1} << 18;
+constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
+constexpr int kRecordPositionShift = 16;
+constexpr uint64_t kRecordOpenFlag = uint64_t{1} << 15;
+constexpr uint64_t kRecordTagMask = kRecordOpenFlag - 1;
+constexpr uint64_t kSuspectTag = 0;  // of no object
+constexpr size_t kSubtreeKind = 1;
+
+size_t object_kind(ObjectId object) { return object & 1; }
+size_t record_index(ObjectId object) { return object % kRecordCount; }
+uint64_t record_tag(ObjectId object) { return std::max<uint64_t>(object >> 49, 1); }
+
+// Anonymous pages use no memory until they are written.
+std::atomic<uint64_t>* map_record_table() {
+  void* const table = ::mmap(nullptr, kRecordTableBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (table == MAP_FAILED) throw std::bad_alloc();
+  ::madvise(table, kRecordTableBytes, MADV_NOHUGEPAGE);
+  return static_cast<std::atomic<uint64_t>*>(table);
+}
+
+}  // namespace
+
+LogView::LogView() : records_(map_record_table()) {}
+
+LogView::~LogView() { ::munmap(records_, kRecordTableBytes); }
+
+Stamp LogView::now() const noexcept {
+  const uint64_t resets = resets_.load(std::memory_order_acquire);
+  const Stamp stamp{epoch_.load(std::memory_order_acquire), position()};
+  const bool is_stable = resets % 2 == 0 && resets == resets_.load(std::memory_order_acquire);
+  return is_stable && stamp.position != 0 ? stamp : Stamp{};
+}
+
+// Avoids the table, whose words are rarely in the processor's cache.
+bool LogView::is_unchanged_since(size_t kind, Stamp stamp) const noexcept {
+  const uint64_t resets = resets_.load(std::memory_order_acquire);
+  const uint64_t from = unchanged_from_[kind].load(std::memory_order_acquire);
+  return stamp.position >= from && from != kNoPosition && stamp.epoch == epoch_.load(std::memory_order_acquire) &&
+         resets % 2 == 0 && resets == resets_.load(std::memory_order_acquire);
+}
+
+bool LogView::subtrees_changed_since(Stamp stamp) const noexcept { return !is_unchanged_since(kSubtreeKind, stamp); }
+
+Freshness LogView::check(ObjectId object, Stamp stamp) const noexcept {
+  if (is_unchanged_since(object_kind(object), stamp)) return Freshness::valid;
+  const uint64_t resets = resets_.load(std::memory_order_acquire);
+  // The record comes before the floor, because a gap raises the floor before it clears open flags.
+  const uint64_t record = records_[record_index(object)].load(std::memory_order_acquire);
+  const uint64_t floor = floor_.load(std::memory_order_acquire);
+  const uint64_t epoch = epoch_.load(std::memory_order_acquire);
+  if ((record & kRecordOpenFlag) != 0 && rule_enabled(Rule::kBypassOpenIntent)) return Freshness::open_intent;
+  if (resets % 2 != 0 || resets != resets_.load(std::memory_order_acquire)) return Freshness::revalidate;
+  if (floor == kNoPosition) return Freshness::revalidate;
+  if (stamp.epoch != epoch && rule_enabled(Rule::kEntryEpoch)) return Freshness::revalidate;
+  if (!rule_enabled(Rule::kStampCheck)) return Freshness::valid;
+  if (stamp.position < record >> kRecordPositionShift) {
+    return (record & kRecordTagMask) == record_tag(object) ? Freshness::changed : Freshness::revalidate;
+  }
+  return stamp.position < floor ? Freshness::revalidate : Freshness::valid;
+}
+
+void LogView::reset(uint64_t epoch) {
+  ++resets_;
+  if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
+    for (size_t index = 0; index < kRecordCount; ++index) records_[index] = 0;  // the pages are locked in memory
+  }
+  epoch_ = epoch;
+  position_ = 0;
+  floor_ = kNoPosition;
+  summaries_ = {};
+  publish_summaries();
+  open_intents_.clear();
+  open_counts_.clear();
+  for (Watch& watch : watches_) watch.disturbed = true;
+  ++resets_;
+}
+
+void LogView::apply(const LogReply& reply) {
+  const uint64_t applied = position();
+  if (reply.head <= applied) return;
+  if (reply.gap) {
+    apply_gap(reply);
+  } else {
+    for (const LogEntry& entry : reply.entries) {
+      if (entry.position > applied) apply_entry(entry);
+    }
+  }
+  publish_summaries();
+  position_.store(reply.head, std::memory_order_release);
+}
+
+void LogView::apply_entry(const LogEntry& entry) {
+  disturb_watches(entry);
+  if (entry.kind == LogEntryKind::mark) return;
+  if (entry.kind == LogEntryKind::intent) return open_intent(entry);
+  if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
+    for (const ObjectId object : entry.objects) raise_record(object, entry.position, record_tag(object));
+  }
+  if (const auto intent = open_intents_.extract(entry.id)) close_objects(intent.mapped());
+}
+
+void LogView::apply_gap(const LogReply& reply) {
+  if (rule_enabled(Rule::kGapRaisesFloor)) {
+    floor_.store(reply.head, std::memory_order_release);
+  } else if (position() == 0) {
+    floor_ = 0;
+  }
+  for (Watch& watch : watches_) watch.disturbed = true;
+  if (!rule_enabled(Rule::kGapLearnsIntents)) return;
+  // An intent that stays open must keep its flags throughout.
+  const auto previous = std::exchange(open_intents_, {});
+  for (const LogEntry& intent : reply.entries) open_intent(intent);
+  for (const auto& [id, objects] : previous) close_objects(objects);
+}
+
+void LogView::suspect(std::span<const ObjectId> objects, uint64_t mark_position) {
+  for (const ObjectId object : objects) raise_record(object, mark_position, kSuspectTag);
+  publish_summaries();
+}
+
+void LogView::raise_floor(uint64_t mark_position) {
+  floor_ = std::max(floor_.load(), mark_position);
+  publish_summaries();
+}
+
+void LogView::raise_record(ObjectId object, uint64_t position, uint64_t tag) {
+  std::atomic<uint64_t>& record = records_[record_index(object)];
+  const uint64_t old = record.load(std::memory_order_relaxed);
+  if (old >> kRecordPositionShift >= position) return;
+  record.store(position << kRecordPositionShift | (old & kRecordOpenFlag) | tag, std::memory_order_release);
+  uint64_t& highest = summaries_[object_kind(object)].highest_record;
+  highest = std::max(highest, position);
+}
+
+void LogView::open_intent(const LogEntry& intent) {
+  if (!open_intents_.try_emplace(intent.id, intent.objects).second) return;
+  for (const ObjectId object : intent.objects) {
+    ++summaries_[object_kind(object)].open_objects;
+    if (++open_counts_[record_index(object)] == 1) records_[record_index(object)] |= kRecordOpenFlag;
+  }
+}
+
+void LogView::close_objects(std::span<const ObjectId> objects) {
+  for (const ObjectId object : objects) {
+    --summaries_[object_kind(object)].open_objects;
+    const auto count = open_counts_.find(record_index(object));
+    if (--count->second != 0) continue;
+    open_counts_.erase(count);
+    records_[record_index(object)] &= ~kRecordOpenFlag;
+  }
+}
+
+void LogView::publish_summaries() {
+  for (size_t kind = 0; kind < summaries_.size(); ++kind) {
+    const Summary& summary = summaries_[kind];
+    const uint64_t from = summary.open_objects != 0 ? kNoPosition : std::max(summary.highest_record, floor_.load());
+    unchanged_from_[kind].store(from, std::memory_order_release);
+  }
+}
+
+void LogView::begin_watch(uint64_t intent_id, std::vector<ObjectId> covering) {
+  std::ranges::sort(covering);
+  watches_.push_back({intent_id, std::move(covering), false});
+}
+
+bool LogView::end_watch(uint64_t intent_id) {
+  const auto watch = std::ranges::find(watches_, intent_id, &Watch::intent_id);
+  if (watch == watches_.end()) return false;
+  const bool disturbed = watch->disturbed;
+  watches_.erase(watch);
+  return !disturbed;
+}
+
+void LogView::disturb_watches(const LogEntry& entry) {
+  const bool is_mark = entry.kind == LogEntryKind::mark;
+  for (Watch& watch : watches_) {
+    if (entry.kind == LogEntryKind::intent) {
+      if (entry.id == watch.intent_id) watch.disturbed = false;
+      continue;
+    }
+    if (entry.kind == LogEntryKind::commit && entry.id == watch.intent_id) continue;
+    if (!rule_enabled(is_mark ? Rule::kWriteThroughNoMark : Rule::kWriteThroughAlone)) continue;
+    const auto is_covering = [&](ObjectId object) { return std::ranges::binary_search(watch.covering, object); };
+    watch.disturbed = watch.disturbed || std::ranges::any_of(entry.objects, is_covering);
+  }
+}
+
+}  // namespace ragfs

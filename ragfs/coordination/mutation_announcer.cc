@@ -1,0 +1,176 @@
+#include "ragfs/coordination/mutation_announcer.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs {
+namespace {
+
+// A writer waits this long for the lock of a ring. It then assumes that the holder is stopped, and replaces the ring.
+constexpr int64_t kWriteRingTimeoutMs = 1'000;
+constexpr int64_t kBeginTimeoutMs = 30'000;
+constexpr int64_t kWriteRetryMs = 100;
+
+// Returns false if `deadline` or an interrupt comes before `until`.
+bool sleep_before_deadline(Deadline until, Deadline deadline) {
+  OneShotEvent never_set;
+  while (!until.expired()) {
+    if (caller_gave_up(deadline)) return false;
+    wait_interruptibly(never_set, Deadline::earlier(until, deadline));
+  }
+  return true;
+}
+
+// Takes the lock `writing`, and waits until foreign nodes have lost their presence leases.
+Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
+  if (session.grant.presence == nullptr || session.writable_at_ns == 0) return {};
+  if (session.writable_at_ns < 0) {
+    const Result<bool> found = session.grant.presence->announce_writer();
+    if (!found) return std::unexpected(found.error());
+    const bool waits = *found && rule_enabled(Rule::kForeignWriterWaits);
+    int64_t unset = -1;  // the result of any probe suffices, so the first one counts
+    session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
+  }
+  if (sleep_before_deadline(Deadline::at_ns(session.writable_at_ns), deadline)) return {};
+  return fail(ErrorCode::timeout, "timed out while waiting for another process to stop serving its cache");
+}
+
+Deadline after_read_lease(const LogSession& session) {
+  return session.grant.read_lease_ns > 0 ? Deadline::in_ns(session.grant.read_lease_ns) : Deadline::at_ns(0);
+}
+
+std::unexpected<Error> not_announced(const Error& cause) {
+  // The caller must not mistake a lost log or a missing bucket for a missing path.
+  const ErrorCode code = is_absence(cause.code) ? ErrorCode::unavailable : cause.code;
+  return fail(code, "nothing was changed, because other processes cannot be notified: " + cause.message,
+              cause.sys_errno);
+}
+
+}  // namespace
+
+bool Coordinator::Intent::State::end_watch() {
+  return watcher != nullptr && std::exchange(watcher, nullptr)->end_watch(entry.id);
+}
+
+MutationAnnouncer::MutationAnnouncer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs)
+    : options_(options), follower_(follower), epochs_(epochs) {}
+
+void MutationAnnouncer::limit_objects(std::vector<ObjectId>& objects) const {
+  if (objects.size() > kMaxLogObjects) objects = {options_.root};
+}
+
+Result<std::unique_ptr<MutationAnnouncer::IntentState>> MutationAnnouncer::begin(std::vector<ObjectId> objects,
+                                                                                 std::vector<ObjectId> covering,
+                                                                                 Deadline deadline) {
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
+  auto intent = std::make_unique<IntentState>();
+  limit_objects(objects);
+  intent->entry = {.kind = LogEntryKind::intent, .objects = std::move(objects), .ttl_ms = kIntentTtlMs};
+  if (!covering.empty()) covering.push_back(options_.root);
+  while (true) {
+    // Only commit() needs a lease. A recent epoch is enough here, which saves a request if the record is missing.
+    const int64_t recently_ns = options_.clock->monotonic_ns() - kLeaseMs * kNsPerMs;
+    auto session = epochs_.session_for_write(recently_ns, intent->session.get(), deadline);
+    if (!session) return not_announced(session.error());
+    const bool is_repeated = *session == intent->session;
+    intent->session = *std::move(session);
+    if (const auto waited = wait_for_foreign_readers(*intent->session, deadline); !waited) {
+      return not_announced(waited.error());
+    }
+    const Result<void> appended = append_intent(*intent, covering, deadline);
+    if (appended) return intent;
+    if (caller_gave_up(deadline) || (is_repeated && !sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline))) {
+      return not_announced(appended.error());
+    }
+  }
+}
+
+Result<void> MutationAnnouncer::append_intent(IntentState& intent, const std::vector<ObjectId>& covering,
+                                              Deadline deadline) {
+  intent.end_watch();
+  // Each attempt has a new ID, because a delayed copy of an intent could reopen it after its expiry.
+  intent.entry.id = follower_.next_id();
+  if (intent.session->grant.log == nullptr) return {};
+  if (options_.caches && !covering.empty()) {
+    follower_.begin_watch(intent.entry.id, covering);
+    intent.watcher = &follower_;
+  }
+  const Result<LogReply> reply = follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline);
+  if (!reply) return std::unexpected(reply.error());
+  intent.seen_by_all = after_read_lease(*intent.session);
+  return {};
+}
+
+Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, std::span<const ObjectId> discovered,
+                                                         int64_t may_land_for_ms, Deadline deadline) {
+  std::optional<InterruptScope> uninterrupted;
+  if (InterruptScope::current() != nullptr) uninterrupted.emplace([] { return false; });
+  intent.entry.kind = LogEntryKind::commit;
+  for (const ObjectId object : discovered) {
+    if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;
+    intent.entry.objects.push_back(object);
+    intent.seen_by_all = Deadline::never();  // the intent did not name this object
+    limit_objects(intent.entry.objects);
+  }
+  const auto give_up = [&](const Error& cause) {
+    follower_.require_new_floor();  // at least this node serves no older entry
+    return fail(ErrorCode::cache_not_updated,
+                "the change was made, but other processes may not see it for a while: " + cause.message);
+  };
+  std::shared_ptr<LogSession> session = intent.session;
+  while (true) {
+    const Result<void> waited = wait_for_foreign_readers(*session, deadline);
+    const Result<Appended> appended =
+        waited ? append_commit(intent, *session, may_land_for_ms, deadline) : std::unexpected(waited.error());
+    if (!appended && deadline.expired()) return give_up(appended.error());
+    RAGFS_PAUSE_POINT("commit.before_epoch_check");
+    const bool checks = !appended || rule_enabled(Rule::kWriterChecksEpoch);
+    auto current = checks ? confirm_session(waited && !appended ? session.get() : nullptr, deadline) : session;
+    if (!current) return give_up(current.error());
+    if (*current != session) {
+      session = *std::move(current);
+    } else if (appended) {
+      if (rule_enabled(Rule::kCommitWait)) sleep_before_deadline(appended->seen_by_all, Deadline::never());
+      return appended->committed;
+    } else if (!sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline)) {
+      return give_up(appended.error());
+    }
+  }
+}
+
+Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState& intent, const LogSession& session,
+                                                                     int64_t may_land_for_ms, Deadline deadline) {
+  if (session.grant.log == nullptr) return Appended{};
+  if (may_land_for_ms > 0 && rule_enabled(Rule::kLateCallIntent)) {
+    // It is never committed, so the objects stay uncached until the call can no longer land.
+    const LogEntry late{.kind = LogEntryKind::intent,
+                        .id = follower_.next_id(),
+                        .objects = intent.entry.objects,
+                        .ttl_ms = may_land_for_ms};
+    const Result<LogReply> reply = follower_.exchange(session, &late, kWriteRingTimeoutMs, deadline);
+    if (!reply) return std::unexpected(reply.error());
+  }
+  const Result<LogReply> reply = follower_.exchange(session, &intent.entry, kWriteRingTimeoutMs, deadline);
+  if (!reply) return std::unexpected(reply.error());
+  const bool is_same_epoch = &session == intent.session.get();
+  const bool was_open = is_same_epoch && reply->intent_was_open;
+  const bool is_alone = intent.end_watch();
+  const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
+  // Unless readers have been bypassing the objects since the intent, they must learn of the commit itself.
+  const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
+  return Appended{{{session.grant.epoch, reply->head}, may_store && may_land_for_ms <= 0},
+                  waits_again ? after_read_lease(session) : intent.seen_by_all};
+}
+
+Result<std::shared_ptr<LogSession>> MutationAnnouncer::confirm_session(const LogSession* failed, Deadline deadline) {
+  const int64_t now_ns = options_.clock->monotonic_ns();
+  while (true) {
+    auto session = epochs_.session_for_write(now_ns, failed, deadline);
+    if (session || !sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline)) return session;
+  }
+}
+
+}  // namespace ragfs

@@ -1,0 +1,59 @@
+// MutationAnnouncer: the writer's side of the protocol. It appends intents and commits, and waits for readers' leases.
+//
+// A write may be acknowledged once every node that can still serve hits has seen its intent or its commit. Readers of a
+// ring see an entry at once, and readers of Redis within one read lease. Readers in another epoch are excluded by the
+// epoch lease, and readers of another log on this host by the presence lock.
+// Thread safety: all methods may be called concurrently.
+#pragma once
+
+#include <memory>
+#include <span>
+#include <vector>
+
+#include "ragfs/coordination/epoch_tracker.h"
+
+namespace ragfs {
+
+struct Coordinator::Intent::State {
+  ~State() { end_watch(); }
+  // Returns whether the intent was watched, and nothing disturbed it.
+  bool end_watch();
+
+  std::shared_ptr<LogSession> session;  // in which the intent was appended
+  LogEntry entry;
+  Deadline seen_by_all;            // one read lease after the reply to the intent
+  LogFollower* watcher = nullptr;  // nullptr if nothing is written through
+};
+
+class MutationAnnouncer {
+ public:
+  using IntentState = Coordinator::Intent::State;
+
+  // The arguments must outlive the announcer.
+  MutationAnnouncer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
+
+  // As the methods of Coordinator.
+  Result<std::unique_ptr<IntentState>> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,
+                                             Deadline deadline);
+  Result<Coordinator::Committed> commit(IntentState& intent, std::span<const ObjectId> discovered,
+                                        int64_t may_land_for_ms, Deadline deadline);
+
+ private:
+  struct Appended {
+    Coordinator::Committed committed;
+    Deadline seen_by_all = Deadline::at_ns(0);
+  };
+
+  void limit_objects(std::vector<ObjectId>& objects) const;
+  Result<void> append_intent(IntentState& intent, const std::vector<ObjectId>& covering, Deadline deadline);
+  Result<Appended> append_commit(IntentState& intent, const LogSession& session, int64_t may_land_for_ms,
+                                 Deadline deadline);
+  // Like EpochTracker::session_for_write() for the present, but retries until the deadline.
+  Result<std::shared_ptr<LogSession>> confirm_session(const LogSession* failed, Deadline deadline);
+
+  const CoordinatorOptions& options_;
+  LogFollower& follower_;
+  EpochTracker& epochs_;
+};
+
+}  // namespace ragfs
