@@ -78,7 +78,7 @@ class Coordinator {
   // call with an unknown outcome may still take effect, or 0. It ignores interrupts, and tries for `timeout_ms`.
   // Errors: cache_not_updated.
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
- int64_t timeout_ms = kCommitTimeoutMs);
+                           int64_t timeout_ms = kCommitTimeoutMs);
 
   // Appends a mark, so that older entries of `objects` are revalidated by this node. If that fails, is_current() is
   // false until the floor has been raised.

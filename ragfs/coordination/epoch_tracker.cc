@@ -15,11 +15,13 @@ constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
 EpochTracker::EpochTracker(std::unique_ptr<LogSource> source, LogFollower& follower)
     : source_(std::move(source)), follower_(follower) {}
 
+void EpochTracker::join_epoch() {
+  const Deadline timeout = Deadline::in_ms(kBackgroundRenewalTimeoutMs);
+  gate_.run(timeout, [&] { (void)acquire(LogNeed::read, 0, timeout, Deadline::never()); });
+}
+
 void EpochTracker::renew_for_read(int64_t at_ns, Deadline deadline) {
-  const auto is_needed = [&] {
-    const std::shared_ptr<LogSession> session = follower_.session();
-    return session == nullptr || (session->epoch_lease_until_ns <= at_ns && !follower_.is_blocked());
-  };
+  const auto is_needed = [&] { return !follower_.is_blocked() && follower_.session()->epoch_lease_until_ns <= at_ns; };
   if (!is_needed()) return;
   const Deadline timeout = Deadline::in_ms(kReaderRenewalTimeoutMs);
   gate_.run(Deadline::earlier(deadline, timeout), [&] {

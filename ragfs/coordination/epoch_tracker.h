@@ -16,7 +16,9 @@ class EpochTracker {
   // `follower` must outlive the tracker.
   EpochTracker(std::unique_ptr<LogSource> source, LogFollower& follower);
 
-  // Tries to obtain a lease that covers `at_ns`, unless there is one.
+  // Tries to obtain the first lease.
+  void join_epoch();
+  // Tries to obtain a lease that covers `at_ns`, unless there is one or the follower is blocked.
   void renew_for_read(int64_t at_ns, Deadline deadline);
   // Asks the source, unless another thread is doing so.
   void renew_in_background();

@@ -9,9 +9,11 @@ namespace {
 constexpr int64_t kRenewerTickMs = 500;
 constexpr int64_t kRecentReadMs = 1'000;
 constexpr int64_t kRecentUseMs = 60'000;
-// Ticks between two reads of the epoch record: by a node in use, and by an idle node that cannot serve hits.
+// Ticks between two reads of the epoch record. Even an idle node must leave an old epoch, because its presence locks
+// make the other processes on its host revalidate.
 constexpr int64_t kBusyRenewalTicks = 2;
-constexpr int64_t kIdleRenewalTicks = 10;
+constexpr int64_t kDegradedRenewalTicks = 10;
+constexpr int64_t kIdleRenewalTicks = 60;
 
 }  // namespace
 
@@ -34,9 +36,8 @@ void LeaseRenewer::start() {
 }
 
 void LeaseRenewer::join_log() {
-  const int64_t start_ns = options_.clock->monotonic_ns();
-  epochs_.renew_for_read(start_ns, Deadline::never());
-  catch_up(start_ns, kMarkRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
+  epochs_.join_epoch();
+  catch_up(options_.clock->monotonic_ns(), kMarkRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
   // A pending epoch or a failure at the start is then retried soon.
   if (follower_.is_blocked()) note_use();
 }
@@ -101,10 +102,9 @@ void LeaseRenewer::tick() {
     is_leased = session->epoch_lease_until_ns != INT64_MAX;
     if (has_log && options_.caches) follower_.renew_presence_lease(*session);
   }
-  const bool is_used = !recently_used_until_.expired();
-  const bool is_wanted = !has_log || (is_leased && (is_used || follower_.needs_epoch_record()));
-  const bool is_due = ++ticks_since_renewal_ >= (is_used ? kBusyRenewalTicks : kIdleRenewalTicks);
-  if (is_gone || (is_wanted && is_due)) {
+  int64_t interval_ticks = !has_log || follower_.needs_epoch_record() ? kDegradedRenewalTicks : kIdleRenewalTicks;
+  if (!recently_used_until_.expired()) interval_ticks = kBusyRenewalTicks;
+  if (is_gone || ((is_leased || !has_log) && ++ticks_since_renewal_ >= interval_ticks)) {
     ticks_since_renewal_ = 0;
     epochs_.renew_in_background();
   }

@@ -1,7 +1,7 @@
 // LeaseRenewer: decides when a node renews its leases: on demand for a read, and ahead of time in the background.
 //
 // An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
-// if it may be behind. It reads the epoch record only if it was used during the last minute, or cannot serve hits.
+// if it may be behind. It reads the epoch record every 30 s, and every second if it was used during the last minute.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 

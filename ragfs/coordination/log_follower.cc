@@ -244,11 +244,8 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
     const MutexLock lock(mutex_);
     return floors_required_;
   }();
-  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = {options_.root}};
-  const Result<LogReply> reply = exchange(session, &mark, ring_timeout_ms, deadline);
+  if (!append_mark(session, {options_.root}, true, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
-  if (!reply || session_.get() != &session) return false;
-  view_.raise_floor(reply->head);
   floors_raised_ = std::max(floors_raised_, required);
   publish();
   return true;
@@ -261,12 +258,22 @@ void LogFollower::suspect(std::span<const ObjectId> objects, int64_t ring_timeou
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
     return require_new_floor();
   }
-  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = {objects.begin(), objects.end()}};
-  const Result<LogReply> reply = exchange(*used, &mark, ring_timeout_ms, Deadline::never());
-  if (!reply) return require_new_floor();
+  if (!append_mark(*used, {objects.begin(), objects.end()}, false, ring_timeout_ms, Deadline::never())) {
+    require_new_floor();
+  }
+}
+
+bool LogFollower::append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor,
+                              int64_t ring_timeout_ms, Deadline deadline) {
+  const LogEntry mark{.kind = LogEntryKind::mark, .id = next_id(), .objects = std::move(objects)};
+  {
+    const MutexLock lock(mutex_);
+    view_.expect_mark(mark.id, raises_floor);
+  }
+  const bool appended = exchange(session, &mark, ring_timeout_ms, deadline).has_value();
   const MutexLock lock(mutex_);
-  // A later session has a later floor.
-  if (session_ == used) view_.suspect(objects, reply->head);
+  view_.forget_mark(mark.id);
+  return appended && session_.get() == &session;
 }
 
 void LogFollower::set_unwatched(std::string reason) {

@@ -116,6 +116,9 @@ class LogFollower {
            !rule_enabled(Rule::kReadLease);
   }
   void start_session(LogGrant grant) RAGFS_REQUIRES(mutex_);
+  // Returns whether the mark has taken effect in the current view.
+  bool append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor, int64_t ring_timeout_ms,
+                   Deadline deadline);
   void note_log_failure(const LogSession& session, const Error& error);
   int64_t read_lease_until_ns() const RAGFS_REQUIRES(mutex_);
   int64_t other_leases_until_ns() const RAGFS_REQUIRES(mutex_);

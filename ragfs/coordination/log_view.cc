@@ -110,12 +110,19 @@ void LogView::apply(const LogReply& reply) {
 
 void LogView::apply_entry(const LogEntry& entry) {
   disturb_watches(entry);
-  if (entry.kind == LogEntryKind::mark) return;
+  if (entry.kind == LogEntryKind::mark) return apply_mark(entry);
   if (entry.kind == LogEntryKind::intent) return open_intent(entry);
   if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
     for (const ObjectId object : entry.objects) raise_record(object, entry.position, record_tag(object));
   }
   if (const auto intent = open_intents_.extract(entry.id)) close_objects(intent.mapped());
+}
+
+void LogView::apply_mark(const LogEntry& mark) {
+  const auto own = own_marks_.find(mark.id);
+  if (own == own_marks_.end()) return;
+  if (own->second) return floor_.store(mark.position, std::memory_order_release);
+  for (const ObjectId object : mark.objects) raise_record(object, mark.position, kSuspectTag);
 }
 
 void LogView::apply_gap(const LogReply& reply) {
@@ -130,16 +137,6 @@ void LogView::apply_gap(const LogReply& reply) {
   const auto previous = std::exchange(open_intents_, {});
   for (const LogEntry& intent : reply.entries) open_intent(intent);
   for (const auto& [id, objects] : previous) close_objects(objects);
-}
-
-void LogView::suspect(std::span<const ObjectId> objects, uint64_t mark_position) {
-  for (const ObjectId object : objects) raise_record(object, mark_position, kSuspectTag);
-  publish_summaries();
-}
-
-void LogView::raise_floor(uint64_t mark_position) {
-  floor_ = std::max(floor_.load(), mark_position);
-  publish_summaries();
 }
 
 void LogView::raise_record(ObjectId object, uint64_t position, uint64_t tag) {

@@ -53,12 +53,12 @@ class LogView {
   // Forgets everything. Nothing is valid before the next apply().
   void reset(uint64_t epoch);
   // Skips entries that are already applied, and replies whose head is not newer. A gap raises the floor before it
-  // replaces the open intents. Marks only affect watches.
+  // replaces the open intents. The marks of other nodes only affect watches.
   void apply(const LogReply& reply);
-  // Entries of `objects` with a stamp below `mark_position` need revalidation.
-  void suspect(std::span<const ObjectId> objects, uint64_t mark_position);
-  // All entries with a stamp below `mark_position` need revalidation.
-  void raise_floor(uint64_t mark_position);
+  // Until forget_mark(), the mark `id` is this node's own. Older stamps of its objects then need revalidation, or all
+  // older stamps if it `raises_floor`. That takes effect before now() shows the mark, in whichever reply it arrives.
+  void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
+  void forget_mark(uint64_t id) { own_marks_.erase(id); }
 
   // Watches `covering` until end_watch(), which returns false after a gap, a reset, or any commit, expiry or mark
   // that names one of them, except the commit of `intent_id`. Entries before that intent do not count.
@@ -81,6 +81,7 @@ class LogView {
 
   bool is_unchanged_since(size_t kind, Stamp stamp) const noexcept;
   void apply_entry(const LogEntry& entry);
+  void apply_mark(const LogEntry& mark);
   void apply_gap(const LogReply& reply);
   void raise_record(ObjectId object, uint64_t position, uint64_t tag);
   void open_intent(const LogEntry& intent);
@@ -99,6 +100,7 @@ class LogView {
   std::array<Summary, 2> summaries_;
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
   std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
+  std::unordered_map<uint64_t, bool> own_marks_;                      // by ID: whether it raises the floor
   std::vector<Watch> watches_;                                        // one for each running write
 };
 
