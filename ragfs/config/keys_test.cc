@@ -137,7 +137,6 @@ const std::vector<Row>& rows() {
       {mooncake + "preferred_segment", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
       {mooncake + "pin", "hard", "hard", "tight", "one of none, soft, hard", ""},
       {mooncake + "ssd_dir", "\"\"", "\"\"", "[]", "a list is not allowed", ""},
-      {mooncake + "may_resurrect", "false", "false", "1", "true or false", ""},
       {mooncake + "environment", "[\"A=1\"]", "[\"A=1\"]", "[\"A\"]", "\"A\" is not allowed in this list; NAME=VALUE",
        ""},
       {yuanrong + "host", "10.0.0.1", "\"10.0.0.1\"", "\"\"", "non-empty", ""},
@@ -203,8 +202,7 @@ const std::vector<Row>& rows() {
       {"python.metrics_listen", "127.0.0.1:9464", "\"127.0.0.1:9464\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.mounts[0].cached_walks", "false", "false", "2", "true or false", ""},
       {"storage.agfs.mounts[0].cached_grep", "true", "true", "2", "true or false", ""},
-      {"storage.agfs.mounts[0].revalidate_ms", "1000", "1000", "-1", "an integer from 0 to 86400000 (ms)", ""},
-      {"storage.agfs.mounts[0].warm", "trust", "trust", "hot", "one of verify, trust", ""},
+      {"storage.agfs.mounts[0].revalidate_ms", "1000", "1000", "0", "an integer from 1 to 86400000 (ms)", ""},
       {s3 + "bucket", "other", "\"other\"", "[]", "a list is not allowed", ""},
       {s3 + "region", "eu-west-1", "\"eu-west-1\"", "[]", "a list is not allowed", ""},
       {s3 + "endpoint", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
@@ -253,6 +251,9 @@ const std::vector<Row>& rows() {
       {"storage.agfs.cache.state_dir", "/var/x", "\"/var/x\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.cache.shared", "true", "true", "2", "true or false", ""},
       {"storage.agfs.cache.inherited", "discard", "discard", "keep", "one of verify, discard", ""},
+      {cache + "coordination.read_lease_ms", "50", "50", "0", "an integer from 1 to 1000 (ms)", ""},
+      {cache + "coordination.single_host", "true", "true", "2", "true or false", ""},
+      {cache + "coordination.redis.endpoints", "[\"redis://log:1\"]", "[\"redis://log:1\"]", "7", "a list", ""},
   };
   return table;
 }
@@ -306,6 +307,8 @@ TEST(ConfigKeys, CoversEveryKey) {
   visit_fields(config_section(), &config, "",
                [&](const std::string& path, const Field&, const void*) { known.insert(path); });
   for (const Row& row : rows()) known.erase(row.path);
+  // They are copies of the fields of cache.redis.
+  std::erase_if(known, [](const std::string& path) { return path.contains(".coordination.redis."); });
   EXPECT_TRUE(known.empty()) << "no row for " << *known.begin();
 }
 

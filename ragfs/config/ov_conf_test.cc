@@ -203,7 +203,7 @@ TEST(OvConf, ReadsSecretsAndVariablesAsOpenVikingDoes) {
   EXPECT_EQ(config->cache.redis.given_password, "hidden-$OV_CONF_TEST_UNSET-${-$");
   EXPECT_FALSE(config_as_yaml(*config).contains("hidden"));
   EXPECT_EQ(config->cache.name_space, "openviking-server");
-  EXPECT_TRUE(config->cache.shared);
+  EXPECT_FALSE(config->cache.shared) << "several workers need no setting";
   EXPECT_EQ(config->mounts[0].local_dir, "/w/viking") << "OpenViking ignores storage.agfs.path";
 }
 

@@ -48,17 +48,16 @@ TEST_F(InstanceTest, CloseStopsPrefetchFirstAndMeetsItsDeadline) {
   for (const char* directory : {"/a/d", "/a/d/one", "/a/d/two"})
     ASSERT_TRUE(instance().fs().mkdir(ctx_, P(directory), 0755));
   for (const char* file : {"/a/d/one/.abstract.md", "/a/d/two/.abstract.md"}) ASSERT_TRUE(write(file, "abstract"));
-  ASSERT_TRUE(instance().flush_cache());
+  ASSERT_TRUE(instance().new_epoch(Deadline::never()));
   const auto paused = PausePoints::arm("fill.after_backend_read");
   ASSERT_TRUE(instance().fs().read_dir(ctx_, P("/a/d")));
   ASSERT_TRUE(paused->wait_for_arrival());
   std::vector<std::string> order;
   PausePoints::set_handler("close.prefetch_stopped", [&] { order.emplace_back("prefetch"); });
-  PausePoints::set_handler("close.stopped", [&] { order.emplace_back("fills"); });
   const int64_t start_ns = Clock::system().monotonic_ns();
   (void)instance().close(Deadline::in_ms(400));
   EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 10'000'000'000);
-  EXPECT_EQ(order, (std::vector<std::string>{"prefetch", "fills"}));
+  EXPECT_EQ(order, (std::vector<std::string>{"prefetch"}));
   paused->release();
   opened_ = nullptr;
   PausePoints::clear();
@@ -222,7 +221,7 @@ TEST_F(InstanceTest, CacheCommandsFailWithoutACache) {
   EXPECT_EQ(read("/f"), "x");
   EXPECT_FALSE(instance().cache_report().configured);
   EXPECT_EQ(instance().set_cache_on(false).error().code, ErrorCode::not_supported);
-  EXPECT_EQ(instance().flush_cache().error().code, ErrorCode::not_supported);
+  EXPECT_EQ(instance().new_epoch(Deadline::never()).error().code, ErrorCode::not_supported);
   EXPECT_EQ(instance().invalidate(P("/f")).error().code, ErrorCode::not_supported);
 }
 
@@ -345,7 +344,7 @@ TEST_F(InstanceTest, NoStaleReadAfterTurningCacheOffAndOn) {
   EXPECT_EQ(read("/f"), "two");
   ASSERT_TRUE(instance().set_cache_on(true));
   EXPECT_EQ(read("/f"), "two");
-  ASSERT_TRUE(instance().flush_cache());
+  ASSERT_TRUE(instance().new_epoch(Deadline::never()));
   EXPECT_EQ(read("/f"), "two");
   EXPECT_TRUE(instance().check_provider(Deadline::in_ms(1'000)));
   EXPECT_TRUE(instance().close(Deadline::in_ms(1'000)));

@@ -86,14 +86,11 @@ TEST_F(CacheCommands, FlushAndInvalidateMakeTheNextReadAMiss) {
   EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /other\ncat /d/f.md\n")["hits"], 1);
 }
 
-TEST_F(CacheCommands, NewEpochAndRejoinReportTheirEffect) {
+TEST_F(CacheCommands, NewEpochReportsItsEffect) {
   const json stats = stats_after("cat /d/f.md\ncache new-epoch\ncat /d/f.md\n");
   EXPECT_EQ(stats["counters"]["new_epoch"], 1);
-  EXPECT_EQ(stats["counters"]["stale_epoch"], 1) << "the old object must be rejected or revalidated";
-  EXPECT_EQ(stats_after("cat /d/f.md\ncache rejoin\ncat /d/f.md\n")["hits"], 1)
-      << "rejoin does nothing while the cache is active";
+  EXPECT_EQ(stats["hits"], 0) << "the old object must be rejected";
   EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "started a new epoch"));
-  EXPECT_TRUE(contains(shell("cache rejoin\n").out, "the cache is in use"));
   EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "no running process"));
 }
 

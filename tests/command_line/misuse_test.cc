@@ -40,7 +40,6 @@ const std::vector<CommandShape>& shapes() {
       {{"cache", "flush"}, {}, 0},
       {{"cache", "invalidate"}, {"/f.md"}, 1},
       {{"cache", "new-epoch"}, {}, 0},
-      {{"cache", "rejoin"}, {}, 0},
       {{"cache", "verify"}, {}, 1},
       {{"cache", "top"}, {}, 1},
       {{"cache", "warm"}, {}, 1},

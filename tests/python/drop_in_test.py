@@ -85,7 +85,7 @@ def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, 
     module = installation.install()
     output = installation.serve("two")
     (line,) = (line for line in output.splitlines() if "module=ragfs-python/" in line)
-    assert line.endswith("mount=/local backend=localfs provider=redis consistency=single-writer")
+    assert line.endswith("mount=/local backend=localfs provider=redis consistency=host")
     assert "found one" in output
 
     module.unlink()
@@ -93,7 +93,7 @@ def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, 
     installation.install()
     installation.configure({"cachefs": {"backend": "cache"}}, cache=cache, server={"workers": 2})
     output = installation.serve("four")
-    assert "found three" in output and "provider=redis consistency=revalidated" in output
+    assert "found three" in output and "provider=redis consistency=host" in output
 
 
 def test_doctor_names_the_module(installation):
@@ -122,7 +122,6 @@ def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, r
                            encryption={"enabled": True, "provider": "vault"})
     output = installation.doctor(PASSWORD="secret")
     assert "only OpenViking can fetch the root key from vault" in output and "cache provider redis: works" in output
-    assert not redis.cli("KEYS", "*epoch*"), "doctor would supersede a running server"
     assert "FAIL  cache provider redis" in installation.doctor(6, PASSWORD="wrong")
 
     cache = {"provider": "dynamic", "params": {"library": str(BUILD / "libragfs_openviking.so")}}

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import oracle
 from support import BUILD, ROOT, reserved_port
-from workers import EMBEDDED, HERE, config_file, run_python, run_script
+from workers import EMBEDDED, HERE, run_python, run_script
 
 MAX_ALLOWED = 60
 
@@ -28,7 +28,7 @@ def redis_config(redis) -> str:
 
 
 def compare(work: Path, config: str = "") -> None:
-    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config))
+    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config, RAGFS_CACHE="on" if config else "off"))
     expected = rows_of("oracle_calls.json")
     assert len(actual) == len(expected)
     allowed = rows_of("upstream_bugs.json") + rows_of("allowed.json")
@@ -248,14 +248,37 @@ def test_threads_share_sqlfs_with_empty_db_path():
     assert run_python("-c", TEMPORARY_DATABASE) == "done"
 
 
-def test_rejects_writes_while_another_process_caches():
-    run_script("without_cache.py", WITH_CACHE=config_file(EMBEDDED))
+def test_processes_share_a_tree_without_configuration():
+    run_script("several_processes.py", "host")
 
 
-def test_second_process_does_not_take_over_redis_cache(redis):
-    run_script("without_cache.py", WITH_CACHE=config_file(redis_config(redis)), REDIS_PORT=str(redis.port))
-    assert redis.cli("EXISTS", "ragfs-cache:epoch:t") == "1", "the cache was not in Redis"
+def test_processes_share_a_tree_with_a_redis_cache(redis):
+    run_script("several_processes.py", "host", config=redis_config(redis))
+    assert redis.calls("set") > 0, "the cache was not in Redis"
 
 
 def test_shared_caches_see_each_others_writes():
-    run_script("shared_caches.py", config=EMBEDDED + "      shared: true\n")
+    run_script("several_processes.py", "revalidate", config=EMBEDDED + "      shared: true\n")
+
+
+# Prints the provider of each client, or "none".
+DEFAULT_CACHE = """
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+OPENVIKING_DEFAULT = {"enabled": False, "runtime_enabled": False, "provider": "redis"}
+for sections in ({}, {"cache": OPENVIKING_DEFAULT}, {"cache": {"enabled": False}}):
+    try:
+        client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", **sections})
+    except RuntimeError as error:
+        raise SystemExit(print(error))
+    client.mount("memfs", "/m")
+    print(client.cache_stats()["provider"] or "none")
+"""
+
+
+def test_the_cache_is_on_unless_it_is_turned_off():
+    assert run_python("-c", DEFAULT_CACHE).split() == ["embedded", "embedded", "none"]
+    assert run_python("-c", DEFAULT_CACHE, RAGFS_CACHE="off", config=EMBEDDED).split() == ["none"] * 3
+    assert run_python("-c", DEFAULT_CACHE, config="storage: {agfs: {cache: {enabled: false}}}").split() == ["none"] * 3
+    assert "on or off is expected" in run_python("-c", DEFAULT_CACHE, RAGFS_CACHE="redis")

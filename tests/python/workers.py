@@ -12,6 +12,7 @@ from support import BUILD, run
 HERE = Path(__file__).resolve().parent
 OURS = BUILD / "python"
 EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: embedded\n"
+NO_CACHE = "storage:\n  agfs:\n    cache:\n      enabled: false\n"
 
 
 def config_file(text: str) -> str:

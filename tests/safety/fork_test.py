@@ -8,7 +8,7 @@ import pytest
 from database_servers import mariadb, postgresql  # noqa: F401
 from s3_test import KEY, SECRET, minio  # noqa: F401
 from support import BUILD, installed_tool, reserved_port, run
-from workers import EMBEDDED, run_python
+from workers import EMBEDDED, NO_CACHE, run_python
 
 HERE = Path(__file__).resolve().parent
 SERVERS = [pytest.param(name, marks=pytest.mark.integration) for name in ("postgresql", "mariadb", "s3")]
@@ -84,10 +84,10 @@ def cache_config(cache: dict, **more) -> str:
 @CACHES
 @pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
 def test_children_read_their_own_files(mount, cached):
-    scenario("own_files", mount, cached, {}, config=EMBEDDED if cached else "")
+    scenario("own_files", mount, cached, {}, config=EMBEDDED if cached else NO_CACHE)
 
 
-def test_children_do_not_use_the_redis_cache(mount, redis_tls):
+def test_children_open_their_own_redis_connections(mount, redis_tls):
     cache = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": redis_tls}
     scenario("own_files", mount, True, {}, config=cache_config(cache))
 
@@ -95,7 +95,7 @@ def test_children_do_not_use_the_redis_cache(mount, redis_tls):
 @CACHES
 @pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
 def test_fork_while_threads_are_busy(mount, cached):
-    scenario("busy_threads", mount, cached, {}, config=EMBEDDED if cached else "")
+    scenario("busy_threads", mount, cached, {}, config=EMBEDDED if cached else NO_CACHE)
 
 
 @pytest.mark.parametrize("mount", PERSISTENT, indirect=True)
@@ -104,7 +104,7 @@ def test_writes_of_children_are_kept(mount, name):
     scenario(name, mount)
 
 
-def test_child_of_a_closed_cache_takes_its_own_lock(mount):
+def test_child_of_a_closed_cache_announces_its_writes(mount):
     scenario("closed_cache", mount, config=EMBEDDED)
 
 

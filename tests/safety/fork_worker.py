@@ -22,7 +22,6 @@ import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60
 FILES = {f"/m/d/f{number}": str(number).encode() * (1000 + number) for number in range(4)}
-PermissionDenied = oracle.pyagfs().AGFSPermissionDeniedError
 
 
 def open_client(mount: list, **sections):
@@ -68,13 +67,13 @@ def sockets() -> set:
 
 
 def check_write(client, path: str, cached: bool) -> None:
-    try:
-        client.write(path, path.encode())
-    except PermissionDenied:
-        assert cached
-    else:
-        assert not cached, "a child wrote without invalidating its parent's cache"
+    client.write(path, path.encode())
+
+    def is_hit() -> bool:
+        before = client.cache_stats()["hits"]
         assert client.read(path) == path.encode()
+        return client.cache_stats()["hits"] > before
+    assert wait_until(is_hit, TIMEOUT_S / 2) if cached else not is_hit()
 
 
 def after_parent(setup, work) -> None:
@@ -126,10 +125,12 @@ def own_files(mount: list, cached: bool, sections: dict) -> None:
     join(*[fork(end, finalize=True) for end in ends])  # these children make no other call first
     for path in FILES:
         read(path)
-        check_write(clients[0], f"{path}.parent", False)
+        check_write(clients[0], f"{path}.parent", cached)
     assert inherited <= sockets(), "the parent lost a connection"
-    if not cached and mount[0] not in ("memfs", "kvfs") and mount[1].get("db_path") != ":memory:":
+    if mount[0] not in ("memfs", "kvfs") and mount[1].get("db_path") != ":memory:":
         for path in FILES:
+            join(fork(clients[0].write, path, b"by a child"))
+            assert clients[0].read(path) == b"by a child"
             assert clients[0].read(f"{path}.grandchild") == f"{path}.grandchild".encode()
 
 
@@ -214,24 +215,16 @@ def process_pool(mount: list) -> None:
 
 
 def closed_cache(mount: list) -> None:
-    """After close() there is no cache to protect, so a child may write. It takes its own writer lock."""
+    """After close(), neither a client nor its children cache, but other clients still see their writes."""
     client = filled_client(mount)
     client.close()
-    client.write("/m/parent", b"")
-    parent_end, child_end = multiprocessing.Pipe()
-
-    def child() -> None:
-        check_write(client, "/m/child", False)
-        child_end.send(None)
-        child_end.recv()
-
-    pid = fork(child)
-    child_end.close()
-    parent_end.recv()
-    locks = [fd for fd in Path(f"/proc/{pid}/fdinfo").iterdir() if "lock:" in fd.read_text()]
-    parent_end.send(None)
-    join(pid)
-    assert locks
+    reader = open_client(mount)
+    for path in FILES:
+        assert reader.read(path) == FILES[path]
+        join(fork(check_write, client, path, False))
+        assert reader.read(path) == path.encode()
+        client.write(path, b"parent")
+        assert reader.read(path) == b"parent"
 
 
 def encryption_keys(mount: list) -> None:
