@@ -271,6 +271,7 @@ Result<void> ProcessCache::close(Deadline deadline) {
   // pending afterwards only takes space.
   const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
   if (domain_->gate().wait_until_empty(drain)) (void)domain_->invalidation_worker().drain(drain);
+  domain_->writer().stop();
   return provider_->close(deadline);
 }
 

@@ -14,7 +14,7 @@ import pytest
 
 from fuzz_worker import ROUND_LENGTH
 from support import FULL, run, stress_seed
-from workers import EMBEDDED, HERE, OURS, worker_env
+from workers import EMBEDDED, HERE, NO_CACHE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
@@ -47,7 +47,7 @@ def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> b
                for rule in rules)
 
 
-@pytest.mark.parametrize("config", ["", EMBEDDED], ids=["no_cache", "embedded_cache"])
+@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["no_cache", "embedded_cache"])
 def test_random_calls(config, upstream_module, tmp_path):
     seed = stress_seed(default=13)
     rules = json.loads((HERE / "fuzz_allowed.json").read_text())

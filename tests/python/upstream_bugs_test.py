@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from workers import EMBEDDED, HERE, run_script
+from workers import EMBEDDED, HERE, NO_CACHE, run_script
 
 # The IDs of the bugs. Two more bugs have no ID and are tested elsewhere: encryption with a cache (encryption_test.py),
 # and results that differ when the cache is on (module_test.py).
@@ -22,7 +22,7 @@ def bug_id(case: str) -> str:
 
 @pytest.mark.parametrize("case", cases_in("upstream_bugs.py"))
 def test_embedded(case):
-    run_script("upstream_bugs.py", bug_id(case), config="" if bug_id(case) in WITHOUT_CACHE else EMBEDDED)
+    run_script("upstream_bugs.py", bug_id(case), config=NO_CACHE if bug_id(case) in WITHOUT_CACHE else EMBEDDED)
 
 
 @pytest.mark.parametrize("case", cases_in("upstream_bugs_redis.py"))

@@ -16,11 +16,10 @@ from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from s3_test import KEY, SECRET, minio  # noqa: F401
 from ragfs_server import Server
 from support import wait_until
-from workers import EMBEDDED, OURS
+from workers import EMBEDDED, NO_CACHE, OURS
 
 D = "/local/a/d"
 ACCOUNT = {"account_id": "a"}
-SHARED_CACHE = EMBEDDED + "      shared: true\n"
 EXPIRE_S = 1.0
 
 
@@ -133,7 +132,7 @@ def check_counter(peers: list, rounds: int = 6) -> None:
     assert int(peers[-1].read(counter, ctx={**ACCOUNT, "bypass_cache": "true"})) == rounds * len(peers)
 
 
-@pytest.mark.parametrize("config", ["", SHARED_CACHE], ids=["uncached", "cached"])
+@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["uncached", "cached"])
 @pytest.mark.parametrize("store", BACKENDS, indirect=True)
 def test_default_provider_excludes_other_processes(store, config):
     peers = [store.start(config=config) for _ in range(3)]
@@ -143,7 +142,7 @@ def test_default_provider_excludes_other_processes(store, config):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("config", ["", EMBEDDED], ids=["uncached", "cached"])
+@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["uncached", "cached"])
 @pytest.mark.parametrize("store", ["localfs", "encrypted", "s3"], indirect=True)
 def test_upstream_is_excluded_in_both_directions(store, config):
     ours = store.start(config=config)

@@ -39,6 +39,8 @@ CACHE_KEYS = [
     ("prefetch", "prefetch: {concurrency: 1}", "prefetch: {concurrency: 1, enabled: true}"),
     ("warm_on_start", "warm_on_start: true, hot_keys: false", "warm_on_start: true"),
     ("verify_sample", "verify_sample: 9, shared: true", "verify_sample: 9"),
+    ("coordination.redis", "coordination: {redis: {db: 1}}", "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}"),
+    ("coordination.read_lease_ms", "coordination: {read_lease_ms: 5}", "provider: redis, coordination: {read_lease_ms: 5}"),
     ("redis.master_name", REDIS + "{master_name: m}", REDIS + "{master_name: m, mode: sentinel}"),
     ("redis.hash_tag", REDIS + "{hash_tag: t}", REDIS + "{hash_tag: t, mode: cluster}"),
     ("dynamic", "dynamic: {library: p.so}", "provider: dynamic, default_ttl_seconds: 9, dynamic: {library: p.so}"),

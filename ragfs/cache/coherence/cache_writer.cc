@@ -8,12 +8,13 @@
 namespace ragfs {
 
 Result<void> CacheWriter::check_available() {
-  if (failure_mode_ != FailureMode::strict || tiers_.provider().is_available()) return {};
+  if (failure_mode_ != FailureMode::strict || stopped_.load() || tiers_.provider().is_available()) return {};
   return fail(ErrorCode::unavailable, "strict mode: the cache cannot be updated, so nothing was changed");
 }
 
 Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values,
                                   Deadline deadline) {
+  if (stopped_.load()) return {};
   Update update{plan, commit, deadline};
   update.outdated.reserve(plan.objects().size());
   for (const AffectedObject& object : plan.objects()) {

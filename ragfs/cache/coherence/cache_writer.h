@@ -5,6 +5,7 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <span>
 #include <string>
 #include <string_view>
@@ -34,6 +35,8 @@ class CacheWriter {
   // Called before the backend is changed, so that strict mode rejects a mutation that could not be published.
   // Errors: unavailable, in strict mode while the circuit breaker is open.
   Result<void> check_available();
+  // For a provider that is being closed: later mutations no longer call it, and so cannot fail because of it.
+  void stop() { stopped_.store(true); }
   // `commit` is the stamp of the mutation's commit. Several `values` are stored atomically if the provider supports
   // that. Errors: cache_not_updated, in strict mode.
   Result<void> publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values, Deadline deadline);
@@ -60,6 +63,7 @@ class CacheWriter {
   CacheTiers& tiers_;
   InvalidationWorker& worker_;
   CacheCounters& counters_;
+  std::atomic<bool> stopped_{false};
 };
 
 }  // namespace ragfs
