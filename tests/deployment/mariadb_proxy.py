@@ -7,6 +7,7 @@ import contextlib
 import select
 import socket
 import socketserver
+import sys
 import threading
 
 COM_PING, COM_RESET_CONNECTION = b"\x0e", b"\x1f"
@@ -49,8 +50,8 @@ class ResettingProxy(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 64
 
-    def __init__(self, mariadb_port: int):
-        super().__init__(("127.0.0.1", 0), Relay)
+    def __init__(self, mariadb_port: int, port: int = 0):
+        super().__init__(("127.0.0.1", port), Relay)
         self.mariadb_port = mariadb_port
         self.port = self.server_address[1]
         self.resets = 0
@@ -59,3 +60,8 @@ class ResettingProxy(socketserver.ThreadingTCPServer):
     def server_close(self) -> None:
         self.shutdown()
         super().server_close()
+
+
+if __name__ == "__main__":  # MARIADB_PORT PORT
+    with ResettingProxy(int(sys.argv[1]), int(sys.argv[2])):
+        threading.Event().wait()

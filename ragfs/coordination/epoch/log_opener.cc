@@ -52,7 +52,7 @@ Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64
 
 Result<LogGrant> LogOpener::open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline) {
   const auto epoch_of_ring = [&] { return grant_epoch(record_epoch, std::to_string(ring_epoch_)); };
-  if (ring_source_ == nullptr) ring_source_ = make_host_log_source(options_.tree);
+  if (ring_source_ == nullptr) ring_source_ = make_host_log_source(options_.tree, *options_.clock);
   presence_.reset();
   Result<LogGrant> grant = ring_source_->acquire(need, failed == epoch_of_ring() ? ring_epoch_ : 0, deadline);
   if (!grant) return grant;

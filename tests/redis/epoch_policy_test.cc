@@ -1,0 +1,249 @@
+// Tests when nodes change the epoch record, and which leases they obtain. The logs are real, and the clock is manual.
+// tests/s3 and tests/sql cover the real stores of the record.
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/coordination/epoch/epoch_record.h"
+#include "ragfs/coordination/redis/redis_log.h"
+#include "tests/redis/redis_fixture.h"
+#include "tests/support/epoch_store_checks.h"
+
+namespace ragfs::redis_test {
+namespace {
+
+struct MemoryEpochStore final : EpochStore {
+  explicit MemoryEpochStore(ManualClock& time) : clock(time) {}
+  bool has_epoch_record() const override { return true; }
+  Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
+    clock.advance_ms(read_ms);
+    if (read_error) return fail(*read_error, "the read failed");
+    return StoredEpoch{bytes, bytes};
+  }
+  Result<bool> swap_epoch(std::string_view version, std::string_view next, Deadline /*deadline*/) override {
+    ++swaps;
+    if (swap_error) return fail(*swap_error, "the swap failed");
+    if (version != bytes) return false;
+    bytes = next;
+    return true;
+  }
+
+  ManualClock& clock;
+  std::string bytes;
+  int64_t read_ms = 0;
+  int swaps = 0;
+  std::optional<ErrorCode> read_error;
+  std::optional<ErrorCode> swap_error;
+};
+
+class EpochPolicy : public ::testing::Test {
+ protected:
+  using Node = std::unique_ptr<LogSource>;
+
+  RecordLogOptions options(const TempDir& host, const RedisServer* server = nullptr) {
+    RecordLogOptions result = epoch_test::node_options(store, host.path());
+    result.clock = &clock;
+    if (server == nullptr) return result;
+    RedisConfig config = config_for(server->endpoint());
+    config.connect_timeout_ms = 20'000;
+    const std::shared_ptr client = redis::RedisClient::create(config).value();
+    result.open_redis = [client](std::string_view id, Deadline deadline) {
+      return open_redis_log(client, "", 7, id, deadline, /*timeout_ms=*/20'000);
+    };
+    return result;
+  }
+  Node node(const TempDir& host, const RedisServer* server = nullptr) {
+    return make_record_log_source(options(host, server));
+  }
+
+  static LogGrant read(const Node& source, uint64_t failed = 0) {
+    return source->acquire(LogNeed::read, failed, soon()).value();
+  }
+  static LogGrant renew(const Node& source) { return source->acquire(LogNeed::background, 0, soon()).value(); }
+  // Each read of the record takes one lease, so that a pending record becomes active.
+  Result<LogGrant> write(const Node& source, uint64_t failed = 0) {
+    store->read_ms = kLeaseMs;
+    Result<LogGrant> grant = source->acquire(LogNeed::write, failed, soon());
+    store->read_ms = 0;
+    return grant;
+  }
+  // Completes a change that `source` has seen.
+  LogGrant settle(const Node& source) {
+    EXPECT_TRUE(record().pending);
+    clock.advance_ms(kLeaseMs);
+    return renew(source);
+  }
+  EpochRecord record() const { return decode_epoch_record(store->bytes).value(); }
+
+  ManualClock clock{1'700'000'000 * kNsPerSec};
+  std::shared_ptr<MemoryEpochStore> store = std::make_shared<MemoryEpochStore>(clock);
+  TempDir host_a;
+  TempDir host_b;
+};
+
+TEST_F(EpochPolicy, TheFirstRecordIsActiveAndItsLeaseRunsFromTheRequest) {
+  const Node first = node(host_a);
+  const LogGrant created = read(first);
+  EXPECT_EQ(created.mode, CoordinationMode::host);
+  store->read_ms = 500;
+  const int64_t sent_ns = clock.monotonic_ns();
+  const LogGrant joined = read(node(host_a));
+  EXPECT_EQ(joined.epoch, created.epoch);
+  EXPECT_EQ(joined.log->id(), created.log->id());
+  EXPECT_EQ(joined.valid_until_ns, sent_ns + 1'980 * kNsPerMs);
+  const LogGrant renewed = renew(first);
+  EXPECT_TRUE(renewed.log == created.log && renewed.presence == created.presence);
+  EXPECT_EQ(store->swaps, 1);
+
+  const LogGrant replaced = write(first, created.epoch).value();
+  EXPECT_NE(replaced.log->id(), created.log->id()) << "a ring that fails is replaced";
+  EXPECT_NE(replaced.epoch, created.epoch);
+  EXPECT_EQ(store->swaps, 1);
+
+  store->bytes.clear();
+  EXPECT_EQ(read(first).log, nullptr) << "others may hold leases on the deleted record";
+  EXPECT_EQ(settle(first).mode, CoordinationMode::host);
+}
+
+TEST_F(EpochPolicy, ALostLogIsReplacedAfterOneLease) {
+  const RedisServer server;
+  const Node a = node(host_a, &server);
+  const Node b = node(host_b, &server);
+  const LogGrant old = read(a);
+  EXPECT_EQ(old.mode, CoordinationMode::redis);
+  EXPECT_EQ(old.read_lease_ns, 10 * kNsPerMs);
+  EXPECT_EQ(read(b).epoch, old.epoch);
+
+  server.cli({"CLIENT", "KILL", "TYPE", "normal"});
+  const LogGrant kept = write(a, old.epoch).value();
+  EXPECT_TRUE(kept.epoch == old.epoch && kept.log == old.log) << "a lost connection is not a lost log";
+
+  server.cli({"FLUSHALL"});
+  EXPECT_FALSE(renew(node(host_b, &server)).may_write);
+  EXPECT_EQ(store->swaps, 1) << "a reader that never used the log may have another Redis";
+  EXPECT_FALSE(read(a, old.epoch).may_write);
+  EXPECT_EQ(b->acquire(LogNeed::write, 0, Deadline::in_ms(50)).error().code, ErrorCode::timeout);
+  clock.advance_ms(kLeaseMs - 1);
+  EXPECT_EQ(renew(b).log, nullptr);
+  clock.advance_ms(1);
+  EXPECT_EQ(renew(node(host_b, &server)).log, nullptr) << "this node has only just seen the record";
+  const LogGrant next = renew(b);  // not the node that proposed it
+  EXPECT_EQ(next.mode, CoordinationMode::redis);
+  EXPECT_NE(next.epoch, old.epoch);
+  EXPECT_EQ(read(a).epoch, next.epoch);
+
+  clock.advance_ms(600'000);
+  server.cli({"FLUSHALL"});
+  const LogGrant third = write(a, next.epoch).value();
+  EXPECT_EQ(third.mode, CoordinationMode::redis) << "the earlier failure is forgotten";
+  server.cli({"FLUSHALL"});
+  EXPECT_EQ(write(a, third.epoch).value().mode, CoordinationMode::revalidate);
+}
+
+TEST_F(EpochPolicy, WritesContinueWithoutRedisAndCachingReturns) {
+  RedisServer server;
+  const Node a = node(host_a, &server);
+  const LogGrant old = read(a);
+  server.cli({"CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "1"});
+  EXPECT_TRUE(read(a, old.epoch).reason.contains("OOM"));
+  EXPECT_EQ(store->swaps, 1) << "a reader changes nothing";
+  server.cli({"CONFIG", "SET", "maxmemory", "0"});
+  clock.advance_ms(1'000);
+  EXPECT_EQ(renew(a).epoch, old.epoch);
+
+  server.kill();
+  const LogGrant without = write(a, old.epoch).value();
+  EXPECT_TRUE(without.may_write && without.log == nullptr);
+  clock.advance_ms(10'000);
+  EXPECT_EQ(renew(a).epoch, without.epoch) << "Redis is still down";
+  server.start();
+  clock.advance_ms(2'000);
+  EXPECT_EQ(read(a).epoch, without.epoch) << "only the background thread tries again";
+  renew(a);
+  EXPECT_EQ(settle(a).mode, CoordinationMode::redis);
+}
+
+TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
+  const RedisServer server;
+  const RedisServer other_server;
+  RecordLogOptions other_spelling = options(host_b, &server);
+  ++other_spelling.tree.tree_hash;
+  for (const RecordLogOptions& stranger : {options(host_b), options(host_b, &other_server), other_spelling}) {
+    store->bytes.clear();
+    const Node a = node(host_a, &server);
+    const Node b = make_record_log_source(stranger);
+    const LogGrant first = read(a);
+    const LogGrant excluded = renew(b);
+    EXPECT_TRUE(excluded.log == nullptr && !excluded.may_write && !excluded.reason.empty());
+    EXPECT_EQ(renew(a).epoch, first.epoch) << "a stranger that only reads disturbs nobody";
+
+    EXPECT_NE(write(b).value().log, nullptr) << "the first node might have stopped";
+    EXPECT_EQ(read(a).log, nullptr);
+    const LogGrant none = write(a).value();
+    EXPECT_EQ(none.log, nullptr);
+    EXPECT_EQ(write(b).value().epoch, none.epoch);
+
+    const int64_t retry_ns = (record().changed_at_unix_s + int64_t{20}) * kNsPerSec;
+    clock.advance_ns(retry_ns - clock.wall_ns() - 1);
+    EXPECT_EQ(renew(a).epoch, none.epoch);
+    clock.advance_ns(1);
+    renew(a);
+    const LogGrant retried = settle(a);
+    EXPECT_EQ(retried.log->id(), first.log->id());
+    EXPECT_NE(retried.epoch, first.epoch) << "the log has missed the writes in between";
+    EXPECT_EQ(write(b).value().log, nullptr);
+    EXPECT_EQ(record().failures, 3U);
+  }
+}
+
+TEST_F(EpochPolicy, ANewReadLeaseIsProposedOnce) {
+  const RedisServer server;
+  const Node a = node(host_a, &server);
+  renew(a);
+  RecordLogOptions changed = options(host_b, &server);
+  changed.read_lease_ms = 100;
+  const Node b = make_record_log_source(changed);
+  EXPECT_EQ(read(b).read_lease_ns, 10 * kNsPerMs);
+  renew(b);
+  EXPECT_EQ(settle(b).read_lease_ns, 100 * kNsPerMs);
+  EXPECT_EQ(renew(a).read_lease_ns, 100 * kNsPerMs);
+}
+
+TEST_F(EpochPolicy, ARecordThatCannotBeWrittenGrantsNoLease) {
+  store->swap_error = ErrorCode::not_supported;
+  const Node a = node(host_a);
+  const LogGrant grant = a->acquire(LogNeed::write, 0, soon()).value();
+  EXPECT_TRUE(grant.may_write && grant.log == nullptr);
+  EXPECT_EQ(grant.valid_until_ns, clock.monotonic_ns());
+  renew(a);
+  EXPECT_EQ(store->swaps, 1);
+  RecordLogOptions alone = options(host_a);
+  alone.single_host = true;
+  EXPECT_EQ(read(make_record_log_source(alone)).mode, CoordinationMode::host);
+
+  store->swap_error.reset();
+  RecordLogOptions read_only = options(host_a);
+  read_only.read_only = true;
+  EXPECT_TRUE(renew(make_record_log_source(read_only)).reason.contains("read-only"));
+  EXPECT_EQ(store->bytes, "");
+  clock.advance_ms(60'000);
+  EXPECT_EQ(renew(a).mode, CoordinationMode::host);
+
+  store->swap_error = ErrorCode::permission_denied;
+  EXPECT_EQ(write(node(host_b)).error().code, ErrorCode::unavailable) << "the other host would miss the write";
+  store->read_error = ErrorCode::permission_denied;
+  EXPECT_FALSE(write(a)) << "a known record does not become a missing one";
+}
+
+TEST_F(EpochPolicy, ADamagedRecordIsNotUsed) {
+  const Node a = node(host_a);
+  read(a);
+  const std::string intact = store->bytes;
+  for (size_t i = 0; i < intact.size(); ++i) {
+    EXPECT_FALSE(decode_epoch_record(intact.substr(0, i)));
+    store->bytes = intact;
+    store->bytes[i] ^= 1;
+    EXPECT_FALSE(renew(a).may_write) << i;
+  }
+  EXPECT_EQ(write(a).value().mode, CoordinationMode::host);
+}
+
+}  // namespace
+}  // namespace ragfs::redis_test
