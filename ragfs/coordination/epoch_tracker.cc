@@ -7,6 +7,8 @@ namespace {
 
 // A later answer would grant a lease that has already ended.
 constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
+// A reader revalidates instead of waiting longer for another thread, which may be a writer in a pending epoch.
+constexpr int64_t kReaderGateTimeoutMs = 250;
 // Includes the attempts to open a log and to change the record.
 constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
 
@@ -23,9 +25,8 @@ void EpochTracker::join_epoch() {
 void EpochTracker::renew_for_read(int64_t at_ns, Deadline deadline) {
   const auto is_needed = [&] { return !follower_.is_blocked() && follower_.session()->epoch_lease_until_ns <= at_ns; };
   if (!is_needed()) return;
-  const Deadline timeout = Deadline::in_ms(kReaderRenewalTimeoutMs);
-  gate_.run(Deadline::earlier(deadline, timeout), [&] {
-    if (is_needed()) (void)acquire(LogNeed::read, 0, timeout, deadline);
+  gate_.run(Deadline::earlier(deadline, Deadline::in_ms(kReaderGateTimeoutMs)), [&] {
+    if (is_needed()) (void)acquire(LogNeed::read, 0, Deadline::in_ms(kReaderRenewalTimeoutMs), deadline);
   });
 }
 

@@ -1,0 +1,426 @@
+#include "ragfs/coordination/coordinator.h"
+
+#include <gmock/gmock.h>
+
+#include <thread>
+
+#include "ragfs/base/thread.h"
+#include "ragfs/coordination/host/host_log_source.h"
+#include "tests/support/host_fixture.h"
+#include "tests/support/simulated_tree.h"
+
+namespace ragfs {
+namespace {
+
+#if defined(RAGFS_TEST_HOOKS)
+
+class CoordinatorTest : public SimulatedTree {
+ protected:
+  using enum CoordinationMode;
+};
+
+// --- Writers ---
+
+TEST_F(CoordinatorTest, OnARingAWriteIsVisibleAtOnceAndHitsNeedNoRequest) {
+  is_ring = true;
+  Node& reader = add_node();
+  Node& writer = add_node();
+  const Stamp old = reader.fill();
+  const int exchanges = reader.exchanges;
+  sleep_ms(5'000);
+  EXPECT_TRUE(reader.serves(old));
+  EXPECT_EQ(reader.exchanges, exchanges);
+
+  Coordinator::Committed written;
+  const int64_t write_ms = duration_ms([&] {
+    Coordinator::Intent intent = writer.begin();
+    EXPECT_FALSE(reader->is_current());
+    EXPECT_EQ(reader->view().check(kFile, reader.fill()), Freshness::open_intent);
+    written = writer.commit(std::move(intent));
+  });
+  EXPECT_EQ(write_ms, 0);
+  EXPECT_FALSE(reader.serves(old));
+  EXPECT_TRUE(written.may_store);
+  EXPECT_TRUE(reader.serves(written.stamp));
+  EXPECT_EQ(reader->view().check(kOtherFile, old), Freshness::valid);
+}
+
+TEST_F(CoordinatorTest, AWriteOutlastsTheLeaseOfAReaderThatHearsNothing) {
+  Node& writer = add_node();
+  Node& reader = add_node();
+  const Stamp old = reader.fill();
+  reader.reply_delay_ms = 100;
+  EXPECT_EQ(duration_ms([&] { writer.write(); }), kReadLeaseMs);
+  EXPECT_FALSE(reader->is_current());
+  EXPECT_FALSE(reader.serves(old));
+}
+
+TEST_F(CoordinatorTest, TheWaitOverlapsTheBackendCallOnlyIfTheIntentProtectedEveryObject) {
+  Node& writer = add_node();
+  const auto commit_ms = [&](int64_t backend_ms, std::vector<ObjectId> discovered, bool may_store) {
+    Coordinator::Intent intent = writer.begin();
+    sleep_ms(backend_ms);
+    return duration_ms([&] { EXPECT_EQ(writer->commit(std::move(intent), discovered, 0)->may_store, may_store); });
+  };
+  EXPECT_EQ(commit_ms(15, {}, true), 0);
+  EXPECT_EQ(commit_ms(15, {kFile}, true), 0);
+  const Stamp old = writer.fill();
+  EXPECT_EQ(commit_ms(15, {kOtherFile}, true), kReadLeaseMs);
+  EXPECT_EQ(writer->view().check(kOtherFile, old), Freshness::changed);
+  EXPECT_EQ(commit_ms(kIntentTtlMs + 1, {}, false), kReadLeaseMs);
+}
+
+TEST_F(CoordinatorTest, AValueIsStoredOnlyIfNothingCoveredItDuringTheWrite) {
+  Node& writer = add_node();
+  Node& other = add_node();
+  const auto may_store = [&](const std::function<void()>& meanwhile) {
+    Coordinator::Intent intent = writer.begin();
+    meanwhile();
+    return writer.commit(std::move(intent)).may_store;
+  };
+  EXPECT_FALSE(may_store([&] { other.write(); }));
+  EXPECT_FALSE(may_store([&] { other->suspect({&kFile, 1}); }));
+  EXPECT_FALSE(may_store([&] { add_node(); }));
+  EXPECT_TRUE(may_store([&] { other->suspect({&kOtherFile, 1}); }));
+}
+
+TEST_F(CoordinatorTest, AWriterCommitsAgainInANewEpochEvenIfTheOldLogStillAnswers) {
+  Node& writer = add_node();
+  Coordinator::Intent intent = writer.begin();
+  change_epoch(private_ring());
+  Node& reader = add_node();
+  const Stamp old = reader.fill();
+  reader.reply_delay_ms = 100;
+  const Coordinator::Committed written = writer.commit(std::move(intent));
+  EXPECT_FALSE(reader.serves(old));
+  EXPECT_FALSE(written.may_store);
+  EXPECT_EQ(written.stamp.epoch, record.epoch);
+  EXPECT_EQ(writer->status().epoch_changes, 1u);
+}
+
+TEST_F(CoordinatorTest, AWriterThatCannotReachTheLogChangesTheEpoch) {
+  for (const bool fails_before_intent : {true, false}) {
+    change_epoch(private_ring());
+    Node& reader = add_node();
+    Node& writer = add_node();
+    const Stamp old = reader.fill();
+    if (fails_before_intent) writer.unreachable_log = record.log;
+    Coordinator::Intent intent = writer.begin();
+    writer.unreachable_log = record.log;
+    EXPECT_EQ(writer.commit(std::move(intent)).stamp, Stamp{});
+    EXPECT_FALSE(reader.serves(old));
+    EXPECT_EQ(reader->status().mode, revalidate);
+    EXPECT_EQ(reader->status().reason, "no log");
+  }
+}
+
+TEST_F(CoordinatorTest, WithoutARecordEachWriteReadsItOnceAfterwards) {
+  record = {.log = nullptr, .is_missing = true};
+  Node& writer = add_node();
+  const int reads = writer.record_reads;
+  writer.write();
+  writer.write();
+  EXPECT_EQ(writer.record_reads, reads + 2);
+
+  Coordinator::Intent intent = writer.begin();
+  record = {.epoch = 2};  // the first record is active at once
+  Node& reader = add_node();
+  const Stamp old = reader.fill();
+  writer.commit(std::move(intent));
+  EXPECT_FALSE(reader.serves(old));
+}
+
+TEST_F(CoordinatorTest, AWriterWithoutLogAndRecordFailsWithinItsTimeout) {
+  Node& writer = add_node();
+  Coordinator::Intent first = writer.begin();
+  Coordinator::Intent second = writer.begin();
+  writer.unreachable_log = record.log;
+  writer.record_is_unreachable = true;
+  EXPECT_THAT(writer->begin({kFile}, {}, {}).error().message, testing::HasSubstr("the backend is down"));
+  const InterruptScope interrupted([] { return true; });
+  const auto commit_ms = [&](Coordinator::Intent intent, int64_t timeout_ms) {
+    return duration_ms([&] {
+      EXPECT_EQ(writer->commit(std::move(intent), {}, 0, timeout_ms).error().code, ErrorCode::cache_not_updated);
+    });
+  };
+  EXPECT_EQ(commit_ms(std::move(first), kCommitTimeoutMs), kCommitTimeoutMs);
+  EXPECT_EQ(commit_ms(std::move(second), kFailedCommitTimeoutMs), kFailedCommitTimeoutMs);
+}
+
+TEST_F(CoordinatorTest, TooManyObjectsAreReplacedByTheRoot) {
+  Node& writer = add_node();
+  const Stamp old = writer.fill();
+  std::vector<ObjectId> objects;
+  while (objects.size() < kMaxLogObjects) objects.push_back(2 * objects.size() + 100);
+  ASSERT_TRUE(writer->commit(writer->begin(objects, {}, {}).value(), {&kFile, 1}, 0));
+  EXPECT_EQ(writer->view().check(kRoot, old), Freshness::changed);
+}
+
+// --- Readers ---
+
+TEST_F(CoordinatorTest, AReadLeaseRunsFromTheRequest) {
+  Node& reader = add_node();
+  pause_all_ms(kReadLeaseMs);
+  EXPECT_FALSE(reader->is_current());
+  reader.reply_delay_ms = 2 * kReadLeaseMs;
+  EXPECT_TRUE(reader->make_current({}));  // this read started before the request
+  EXPECT_FALSE(reader->is_current());
+}
+
+TEST_F(CoordinatorTest, ABusyReaderNeverWaitsAndAnIdleOneSendsFewRequests) {
+  Node& reader = add_node();
+  sleep_ms(100);
+  const Stamp stamp = reader.fill();
+  for (int ms = 0; ms < 3'000; ++ms) {
+    sleep_ms(1);
+    ASSERT_TRUE(reader->is_current()) << ms;
+  }
+  EXPECT_LE(reader.exchanges, 3'000 / (kReadLeaseMs / 2) + 15);
+
+  sleep_ms(62'000);
+  reader.exchanges = reader.record_reads = 0;
+  sleep_ms(60'000);
+  EXPECT_LE(reader.exchanges, 120);
+  EXPECT_THAT(reader.record_reads, testing::AllOf(testing::Ge(1), testing::Le(2)));
+  EXPECT_TRUE(reader.serves(stamp));
+  EXPECT_THAT(reader.reported_modes, testing::ElementsAre(redis));
+}
+
+TEST_F(CoordinatorTest, ConcurrentReadersShareOnePoll) {
+  Node& reader = add_node();
+  pause_all_ms(kReadLeaseMs);
+  reader.reply_delay_ms = 1;
+  reader.exchanges = 0;
+  std::vector<Thread> threads;
+  for (int i = 0; i < 8; ++i) threads.emplace_back([&] { EXPECT_TRUE(reader->make_current({})); });
+  threads.clear();
+  EXPECT_EQ(reader.exchanges, 1);
+}
+
+TEST_F(CoordinatorTest, AReaderRevalidatesWithoutItsLogOrItsRecordAndRecovers) {
+  Node& reader = add_node();
+  const Stamp stamp = reader.fill();
+  reader.unreachable_log = record.log;
+  pause_all_ms(kReadLeaseMs);
+  EXPECT_FALSE(reader.serves(stamp));
+  reader.exchanges = 0;
+  EXPECT_FALSE(reader.serves(stamp));
+  EXPECT_EQ(reader.exchanges, 0);
+  reader.unreachable_log = nullptr;
+  sleep_ms(1'000);
+  EXPECT_TRUE(reader.serves(stamp));
+
+  reader.record_is_unreachable = true;
+  sleep_ms(kLeaseMs);
+  EXPECT_FALSE(reader.serves(stamp));
+  EXPECT_THAT(reader->status().reason, testing::HasSubstr("the backend is down"));
+  reader.record_is_unreachable = false;
+  sleep_ms(1'500);
+  EXPECT_TRUE(reader.serves(stamp));
+  EXPECT_THAT(reader.reported_modes, testing::ElementsAre(redis, revalidate, redis, revalidate, redis));
+  EXPECT_EQ(record.epoch, 1u);
+}
+
+TEST_F(CoordinatorTest, EntriesOfAnEarlierEpochOrRunAreRevalidated) {
+  Node& reader = add_node();
+  const Stamp stamp = reader.fill();
+  EXPECT_FALSE(add_node().serves(stamp));
+  EXPECT_TRUE(reader.serves(stamp));
+  change_epoch(record.log);
+  EXPECT_FALSE(reader.serves({stamp.epoch, 1'000'000}));
+  EXPECT_TRUE(reader.serves(reader.fill()));
+}
+
+TEST_F(CoordinatorTest, TheIntentOfADeadWriterExpiresAndInvalidates) {
+  is_ring = true;
+  Node& reader = add_node();
+  add_node().begin();
+  const Stamp during = reader.fill();
+  sleep_ms(kIntentTtlMs - 1'000);
+  EXPECT_EQ(reader->view().check(kFile, reader.fill()), Freshness::open_intent);
+  sleep_ms(1'100);
+  EXPECT_FALSE(reader.serves(during));
+  EXPECT_TRUE(reader.serves(reader.fill()));
+}
+
+// --- Changes that are not in the log ---
+
+TEST_F(CoordinatorTest, TheFirstWriteWaitsForAForeignReader) {
+  is_ring = true;
+  Node& writer = add_node();
+  writer.sees_foreign_reader = true;
+  const int64_t first_ms = duration_ms([&] {
+    EXPECT_EQ(writer->begin({kFile}, {}, Deadline::in_ms(100)).error().code, ErrorCode::timeout);
+    writer.write();
+  });
+  EXPECT_EQ(first_ms, kLeaseMs);
+  EXPECT_EQ(duration_ms([&] { writer.write(); }), 0);
+}
+
+TEST_F(CoordinatorTest, AForeignWriterOrALapsedPresenceLeaseRaisesTheFloor) {
+  is_ring = true;
+  Node& reader = add_node();
+  const Stamp before_pause = reader.fill();
+  pause_all_ms(kLeaseMs);
+  EXPECT_FALSE(reader.serves(before_pause));
+  EXPECT_TRUE(reader.serves(reader.fill()));
+
+  reader.sees_foreign_writer = true;
+  sleep_ms(600);
+  EXPECT_FALSE(reader->make_current({}));
+  EXPECT_EQ(reader->status().reason, "a foreign writer");
+  const Stamp meanwhile = reader->view().now();
+  reader.sees_foreign_writer = false;
+  sleep_ms(600);
+  EXPECT_FALSE(reader.serves(meanwhile));
+  EXPECT_TRUE(reader.serves(reader.fill()));
+}
+
+TEST_F(CoordinatorTest, ASuspicionReachesRunningFillsEvenIfTheMarkFails) {
+  is_ring = true;
+  Node& reader = add_node();
+  const Stamp first = reader.fill();
+  reader->suspect({&kFile, 1});
+  EXPECT_EQ(reader->view().check(kFile, first), Freshness::revalidate);
+  EXPECT_EQ(reader->view().check(kOtherFile, first), Freshness::valid);
+
+  const Stamp second = reader.fill();
+  reader.unreachable_log = record.log;
+  reader->suspect({&kFile, 1});
+  EXPECT_FALSE(reader->make_current({}));
+  reader.unreachable_log = nullptr;
+  EXPECT_FALSE(reader.serves(second));
+  EXPECT_TRUE(reader.serves(reader.fill()));
+}
+
+TEST_F(CoordinatorTest, AnUnwatchedTreeIsRevalidatedUntilItsFloorIsRaised) {
+  Node& reader = add_node();
+  reader->set_unwatched("too many directories");
+  EXPECT_FALSE(reader->make_current({}));
+  const Stamp meanwhile = reader.write().stamp;
+  reader->set_unwatched("");
+  const Stamp afterwards = reader.write().stamp;
+  EXPECT_EQ(reader->view().check(kOtherFile, meanwhile), Freshness::revalidate);
+  EXPECT_TRUE(reader.serves(afterwards));
+  EXPECT_THAT(reader.reported_modes, testing::ElementsAre(redis, revalidate, redis));
+}
+
+// --- Start and end ---
+
+TEST_F(CoordinatorTest, ANodeThatDoesNotCacheSendsOnlyItsWrites) {
+  Node& reader = add_node();
+  Node& writer = add_node(/*caches=*/false);
+  const Stamp old = reader.fill();
+  sleep_ms(5'000);
+  EXPECT_FALSE(writer->make_current({}));
+  EXPECT_EQ(writer.record_reads, 0);
+  EXPECT_FALSE(writer.write().may_store);
+  EXPECT_FALSE(reader.serves(old));
+  sleep_ms(5'000);
+  EXPECT_FALSE(writer->make_current({}));
+  EXPECT_EQ(writer.exchanges, 2);
+}
+
+TEST_F(CoordinatorTest, TheDestructorInterruptsTheBackgroundThread) {
+  EXPECT_EQ(duration_ms([&] { add_node().coordinator.reset(); }), 0);
+  Node& reader = add_node();
+  reader.reply_delay_ms = 60'000;
+  sleep_ms(1'000);
+  EXPECT_LE(duration_ms([&] { reader.coordinator.reset(); }), 100);
+}
+
+#endif
+
+TEST(CoordinatorWithoutSource, AnObjectIsNotCachedWhileACallMayStillLand) {
+  constexpr ObjectId kFile = 2;
+  ManualClock clock;
+  Coordinator coordinator(nullptr, {.root = 1, .clock = &clock});
+  EXPECT_EQ(coordinator.status().mode, CoordinationMode::host);
+  EXPECT_FALSE(coordinator.commit(coordinator.begin({kFile}, {kFile}, {}).value(), {}, 100)->may_store);
+  clock.advance_ms(90);
+  ASSERT_TRUE(coordinator.make_current({}));
+  const Stamp meanwhile = coordinator.view().now();
+  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Freshness::open_intent);
+  clock.advance_ms(11);
+  ASSERT_TRUE(coordinator.make_current({}));
+  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Freshness::changed);
+}
+
+// Real threads, a shared ring and presence locks.
+class CoordinatorOnHostTest : public HostFixture {
+ protected:
+  static constexpr ObjectId kFile = 2;
+
+  std::unique_ptr<Coordinator> join() const {
+    const uint64_t hash = std::hash<std::string>()(base);
+    HostTree tree{.tree_hash = hash, .identity_hash = hash, .directories = {{hash, base}}, .ring_directory = base};
+    return std::make_unique<Coordinator>(make_host_log_source(std::move(tree)), CoordinatorOptions{.root = 1});
+  }
+  static bool serves(Coordinator& node, Stamp stamp) {
+    return node.make_current({}) && node.view().check(kFile, stamp) == Freshness::valid;
+  }
+  static bool eventually(const std::function<bool()>& condition) {
+    for (const Deadline deadline = Deadline::in_ms(60'000); !deadline.expired(); ::usleep(1'000)) {
+      if (condition()) return true;
+    }
+    return false;
+  }
+  // Fills until an entry is served, and returns its stamp.
+  static Stamp wait_for_hit(Coordinator& node) {
+    Stamp stamp;
+    EXPECT_TRUE(eventually([&] { return serves(node, stamp = node.view().now()); })) << node.status().reason;
+    return stamp;
+  }
+};
+
+TEST_F(CoordinatorOnHostTest, NoHitIsStaleWhileThreadsWriteAndTheRingIsRemoved) {
+  const std::array nodes{join(), join()};
+  std::atomic<int> backend{0};
+  std::atomic<int> hits{0};
+  std::atomic<bool> stop{false};
+  const auto read = [&](Coordinator& node) {
+    Stamp stamp;
+    for (int cached = 0; !stop; std::this_thread::yield()) {
+      const int oldest_allowed = backend;  // reads on one host are linearizable
+      if (serves(node, stamp)) {
+        ASSERT_GE(cached, oldest_allowed);
+        ++hits;
+      } else {
+        stamp = node.view().now();
+        cached = backend;
+      }
+    }
+  };
+  const std::array readers{std::jthread(read, std::ref(*nodes[0])), std::jthread(read, std::ref(*nodes[1]))};
+  for (size_t round = 0; round < 2'000; ++round) {
+    if (round == 1'000) {
+      for (const auto& file : files()) std::filesystem::remove(file);
+      EXPECT_TRUE(eventually([&] { return nodes[0]->status().epoch_changes + nodes[1]->status().epoch_changes > 0; }));
+    }
+    Coordinator& writer = *nodes[round % 2];
+    Coordinator::Intent intent = writer.begin({kFile}, {kFile}, {}).value();
+    ++backend;
+    EXPECT_TRUE(writer.commit(std::move(intent), {}, 0));
+  }
+  for (const auto& node : nodes) wait_for_hit(*node);
+  EXPECT_TRUE(eventually([&, before = hits.load()] { return hits > before; }));
+  stop = true;
+}
+
+TEST_F(CoordinatorOnHostTest, AChildOfForkJoinsAsANewNode) {
+  std::unique_ptr<Coordinator> parent = join();
+  const Stamp old = wait_for_hit(*parent);
+  const int exit_code = run_child([&] {
+    parent->abandon_in_child();
+    if (parent->make_current({})) return false;
+    parent.reset();
+    Coordinator* const child = join().release();
+    return child->commit(child->begin({kFile}, {}, {}).value(), {}, 0).has_value();
+  });
+  EXPECT_EQ(exit_code, 0);
+  EXPECT_FALSE(serves(*parent, old));
+  wait_for_hit(*parent);
+}
+
+}  // namespace
+}  // namespace ragfs

@@ -1,0 +1,139 @@
+#include "ragfs/coordination/log_view.h"
+
+#include <gtest/gtest.h>
+
+#include <functional>
+
+namespace ragfs {
+namespace {
+
+class LogViewTest : public ::testing::Test {
+ protected:
+  using enum Freshness;
+  using enum LogEntryKind;
+  static constexpr uint64_t kEpoch = 7;
+  static constexpr ObjectId kFile = 0x1111'0000'0000'0010;
+  static constexpr ObjectId kCollidingFile = 0x2222'0000'0000'0010;
+  static constexpr ObjectId kOtherFile = 0x3333'0000'0000'0020;
+  static constexpr ObjectId kSubtree = 0x4444'0000'0000'0031;
+
+  void SetUp() override {
+    view.reset(kEpoch);
+    view.apply({.head = 10, .gap = true});
+  }
+  // Applies one entry at the next position.
+  void append(LogEntryKind kind, uint64_t id, std::vector<ObjectId> objects) {
+    const uint64_t position = view.position() + 1;
+    view.apply({.head = position, .entries = {{kind, id, std::move(objects), 0, position}}});
+  }
+  Freshness check(ObjectId object, uint64_t position) { return view.check(object, {kEpoch, position}); }
+
+  LogView view;
+};
+
+TEST_F(LogViewTest, NothingIsValidBeforeJoiningOrInAnotherEpoch) {
+  EXPECT_EQ(view.now(), (Stamp{kEpoch, 10}));
+  EXPECT_EQ(check(kFile, 10), valid);
+  EXPECT_EQ(check(kFile, 9), revalidate);
+  EXPECT_EQ(view.check(kFile, {kEpoch + 1, 10}), revalidate);
+  EXPECT_EQ(view.check(kFile, {}), revalidate);
+  append(commit, 1, {kFile});
+  append(intent, 2, {kOtherFile});
+
+  view.reset(kEpoch + 1);
+  EXPECT_EQ(view.now(), Stamp{});
+  EXPECT_EQ(view.check(kFile, {kEpoch + 1, UINT64_MAX}), revalidate);
+  view.apply({.head = 2, .gap = true});
+  EXPECT_EQ(view.check(kFile, {kEpoch + 1, 2}), valid);
+  EXPECT_EQ(check(kOtherFile, 12), revalidate);
+  EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 12}));
+}
+
+TEST_F(LogViewTest, AnObjectIsBypassedUntilItsLastIntentCloses) {
+  append(intent, 1, {kFile});
+  append(intent, 2, {kFile, kFile});
+  EXPECT_EQ(view.check(kFile, {}), open_intent);
+  EXPECT_EQ(check(kOtherFile, 10), valid);
+  append(commit, 1, {kFile});
+  EXPECT_EQ(check(kFile, 13), open_intent);
+  append(expiry, 2, {kFile, kFile});
+  EXPECT_EQ(check(kFile, 13), changed);
+  EXPECT_EQ(check(kFile, 14), valid);
+  append(commit, 2, {kFile});
+  EXPECT_EQ(check(kFile, 14), changed);
+}
+
+TEST_F(LogViewTest, ACollisionCostsARevalidationButHidesNoChange) {
+  append(commit, 1, {kFile});
+  append(commit, 2, {kCollidingFile});
+  EXPECT_EQ(check(kFile, 10), revalidate);
+  EXPECT_EQ(check(kCollidingFile, 11), changed);
+  EXPECT_EQ(check(kFile, 12), valid);
+}
+
+TEST_F(LogViewTest, OnlySubtreesCountAsChangedSubtrees) {
+  append(commit, 1, {kFile});
+  EXPECT_FALSE(view.subtrees_changed_since({kEpoch, 10}));
+  EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 9}));
+  append(intent, 2, {kSubtree});
+  EXPECT_TRUE(view.subtrees_changed_since(view.now()));
+  append(commit, 2, {kSubtree});
+  EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 12}));
+  EXPECT_FALSE(view.subtrees_changed_since({kEpoch, 13}));
+}
+
+TEST_F(LogViewTest, AGapRaisesTheFloorAndReplacesTheOpenIntents) {
+  append(intent, 1, {kFile});
+  append(intent, 2, {kSubtree});
+  view.apply({.head = 50, .gap = true, .entries = {{intent, 2, {kSubtree}}, {intent, 3, {kOtherFile}}}});
+  EXPECT_EQ(check(kFile, 49), revalidate);
+  EXPECT_EQ(check(kFile, 50), valid);
+  EXPECT_EQ(check(kOtherFile, 50), open_intent);
+  EXPECT_EQ(check(kSubtree, 50), open_intent);
+  append(commit, 2, {kSubtree});
+  EXPECT_EQ(check(kSubtree, 51), valid);
+}
+
+TEST_F(LogViewTest, DelayedAndOverlappingRepliesDoNotReopenAnIntent) {
+  append(intent, 1, {kFile});
+  append(commit, 1, {kFile});
+  view.apply({.head = 11, .gap = true, .entries = {{intent, 1, {kFile}}}});
+  view.apply({.head = 13, .entries = {{intent, 1, {kFile}, 0, 11}, {mark, 2, {kFile}, 0, 13}}});
+  EXPECT_EQ(view.position(), 13u);
+  EXPECT_EQ(check(kFile, 12), valid);
+}
+
+TEST_F(LogViewTest, OnlyOwnMarksRequireRevalidation) {
+  view.expect_mark(2, false);
+  view.expect_mark(3, true);
+  append(mark, 1, {kFile, kSubtree});
+  EXPECT_EQ(check(kFile, 10), valid);
+  append(mark, 2, {kFile, kSubtree});
+  EXPECT_EQ(check(kFile, 11), revalidate);
+  EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 11}));
+  EXPECT_EQ(check(kOtherFile, 10), valid);
+  append(mark, 3, {kSubtree});
+  EXPECT_EQ(check(kOtherFile, 12), revalidate);
+  EXPECT_EQ(check(kOtherFile, 13), valid);
+}
+
+TEST_F(LogViewTest, AWatchNoticesWhatHappensToItsObjectsAfterItsIntent) {
+  auto is_alone = [&, id = uint64_t{100}](const std::function<void()>& meanwhile) mutable {
+    view.begin_watch(++id, {kSubtree, kFile});
+    append(commit, 1, {kFile});
+    append(intent, id, {kFile});
+    meanwhile();
+    append(commit, id, {kFile});
+    return view.end_watch(id);
+  };
+  EXPECT_TRUE(is_alone([&] { append(commit, 2, {kOtherFile}); }));
+  EXPECT_TRUE(is_alone([&] { append(intent, 3, {kFile}); }));
+  EXPECT_FALSE(is_alone([&] { append(commit, 3, {kFile}); }));
+  EXPECT_FALSE(is_alone([&] { append(expiry, 4, {kSubtree}); }));
+  EXPECT_FALSE(is_alone([&] { append(mark, 5, {kFile}); }));
+  EXPECT_FALSE(is_alone([&] { view.apply({.head = 99, .gap = true}); }));
+  EXPECT_FALSE(is_alone([&] { view.reset(kEpoch); }));
+}
+
+}  // namespace
+}  // namespace ragfs
