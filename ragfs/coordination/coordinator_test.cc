@@ -407,6 +407,8 @@ TEST_F(CoordinatorOnHostTest, NoHitIsStaleWhileThreadsWriteAndTheRingIsRemoved) 
   stop = true;
 }
 
+// ThreadSanitizer does not let a child of a multi-threaded process start a thread.
+#if !defined(RAGFS_SANITIZED)
 TEST_F(CoordinatorOnHostTest, AChildOfForkJoinsAsANewNode) {
   std::unique_ptr<Coordinator> parent = join();
   const Stamp old = wait_for_hit(*parent);
@@ -421,6 +423,7 @@ TEST_F(CoordinatorOnHostTest, AChildOfForkJoinsAsANewNode) {
   EXPECT_FALSE(serves(*parent, old));
   wait_for_hit(*parent);
 }
+#endif
 
 }  // namespace
 }  // namespace ragfs
