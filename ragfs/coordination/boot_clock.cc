@@ -22,9 +22,8 @@ class BootClock final : public Clock {
 }  // namespace
 
 const Clock& boot_clock() {
-  // Never destroyed, because background threads may still read it while the process exits.
-  static const auto* const clock = new BootClock;
-  return *clock;
+  static const BootClock clock;
+  return clock;
 }
 
 }  // namespace ragfs

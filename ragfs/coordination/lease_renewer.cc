@@ -77,7 +77,7 @@ void LeaseRenewer::run() {
   const InterruptScope stop([this] { return stopping_.load(); });
   Deadline next_tick = Deadline::in_ms(kRenewerTickMs);
   Deadline next_poll = Deadline::never();
-  while (sleep_until(Deadline::earlier(next_tick, next_poll))) {
+  while (wait_for_work(Deadline::earlier(next_tick, next_poll))) {
     const bool was_read = follower_.take_was_read();
     if (was_read) recently_read_until_ = Deadline::in_ms(kRecentReadMs);
     if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(kRecentUseMs);
@@ -126,7 +126,7 @@ Deadline LeaseRenewer::poll_ahead() {
   return next;
 }
 
-bool LeaseRenewer::sleep_until(Deadline deadline) {
+bool LeaseRenewer::wait_for_work(Deadline deadline) {
   const MutexLock lock(mutex_);
   while (!stopping_ && !wakeup_requested_ && wakeup_.wait_until(mutex_, deadline)) {
   }

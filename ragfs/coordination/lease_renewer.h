@@ -40,7 +40,8 @@ class LeaseRenewer {
   void tick();
   // Polls Redis before the read lease ends. Returns the time of the next poll.
   Deadline poll_ahead();
-  bool sleep_until(Deadline deadline);
+  // Returns false when the renewer is being destroyed.
+  bool wait_for_work(Deadline deadline);
 
   const CoordinatorOptions& options_;
   LogFollower& follower_;

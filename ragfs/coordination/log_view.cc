@@ -9,7 +9,7 @@
 #include <sys/mman.h>
 
 #include <algorithm>
-#include <new>
+#include <cstdlib>
 #include <utility>
 
 #include "ragfs/coordination/rules.h"
@@ -32,7 +32,7 @@ uint64_t record_tag(ObjectId object) { return std::max<uint64_t>(object >> 49, 1
 // Anonymous pages use no memory until they are written.
 std::atomic<uint64_t>* map_record_table() {
   void* const table = ::mmap(nullptr, kRecordTableBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (table == MAP_FAILED) throw std::bad_alloc();
+  if (table == MAP_FAILED) std::abort();  // out of memory
   ::madvise(table, kRecordTableBytes, MADV_NOHUGEPAGE);
   return static_cast<std::atomic<uint64_t>*>(table);
 }
