@@ -193,6 +193,32 @@ TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
   }
 }
 
+TEST_F(EpochPolicy, AReaderReplacesAnAbandonedLog) {
+  const RedisServer server;
+  EXPECT_EQ(read(node(host_a)).mode, CoordinationMode::host);
+  const Node rebooted = node(host_b, &server);
+  EXPECT_EQ(renew(rebooted).log, nullptr);
+  clock.advance_ms(20'000);
+  EXPECT_EQ(read(rebooted).log, nullptr);
+  EXPECT_EQ(store->swaps, 1) << "only the background thread replaces it";
+  renew(rebooted);
+  EXPECT_EQ(settle(rebooted).mode, CoordinationMode::redis);
+
+  server.cli({"FLUSHALL"});
+  const Node restarted = node(host_b, &server);
+  const Node without_redis = node(host_a);
+  renew(without_redis);
+  renew(restarted);
+  clock.advance_ms(20'000);
+  renew(restarted);
+  EXPECT_FALSE(record().pending) << "a log that has just replaced another one probably has users";
+  clock.advance_ms(600'000);
+  renew(without_redis);
+  EXPECT_FALSE(record().pending) << "a misconfigured reader does not disturb the users of a Redis";
+  renew(restarted);
+  EXPECT_EQ(settle(restarted).mode, CoordinationMode::redis);
+}
+
 TEST_F(EpochPolicy, ANewReadLeaseIsProposedOnce) {
   const RedisServer server;
   const Node a = node(host_a, &server);

@@ -44,7 +44,7 @@ Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64
     if (record.log_id == host_id_) return open_ring(record.epoch, need, failed, deadline);
     return unusable(
         "another host or container has used this backend without Redis. Set cache.coordination.redis on all hosts. If "
-        "that host has stopped, the next write restores caching");
+        "that host has stopped or restarted, caching resumes by itself");
   }
   if (options_.open_redis) return open_redis(record, need, failed, deadline);
   return unusable("other processes coordinate this backend through Redis. Set cache.coordination.redis to that server");
@@ -78,7 +78,7 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
   if (redis_.error) {
     const char* const advice = redis_.error->code == ErrorCode::not_found
                                    ? "Give all hosts the same cache.coordination.redis. If that server has restarted, "
-                                     "the next write restores caching"
+                                     "caching resumes by itself"
                                    : "Check the server of cache.coordination.redis";
     return without_log(record.epoch, /*may_write=*/false, fmt::format("{}. {}", redis_.error->message, advice));
   }
@@ -127,6 +127,12 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
 
 bool LogOpener::has_lost_log(const EpochRecord& record) const {
   return redis_.id == record.log_id && redis_.was_used && redis_.error && redis_.error->code == ErrorCode::not_found;
+}
+
+bool LogOpener::may_be_abandoned(const EpochRecord& record) const {
+  if (record.tree_hash != options_.tree.tree_hash) return false;
+  if (record.log == LogKind::host) return record.log_id != host_id_;
+  return redis_.id == record.log_id && redis_.error && redis_.error->code == ErrorCode::not_found;
 }
 
 bool LogOpener::is_redis_down(const EpochRecord& record) const {

@@ -32,6 +32,9 @@ class LogOpener {
   // What the last open() of `record` found. Lost: this node has used the log, and its Redis no longer has it.
   bool has_lost_log(const EpochRecord& record) const;
   bool is_redis_down(const EpochRecord& record) const;
+  // True for the log of another host, and for one that this node's Redis does not have. A reboot, a new container
+  // and a restart of Redis leave such records behind.
+  bool may_be_abandoned(const EpochRecord& record) const;
 
  private:
   // This node's state for the Redis log that a record named last.

@@ -33,6 +33,8 @@ constexpr int64_t kFirstBackoffS = 5;
 constexpr int64_t kMaxBackoffS = 300;
 constexpr uint32_t kMaxFailures = 6;  // reaches kMaxBackoffS
 constexpr int64_t kStableLogS = 600;  // a log that has lasted this long resets the failures
+// A node that only reads replaces an abandoned log after this time. Short commands therefore never disturb others.
+constexpr int64_t kReplaceAbandonedLogNs = 20 * kNsPerSec;
 
 // The pauses before a node that can continue without a change of the record attempts one again.
 constexpr int64_t kRetrySwapNs = 1 * kNsPerSec;
@@ -155,8 +157,11 @@ class RecordLogSource final : public LogSource {
       return active;
     }
     if (grant.may_write) return need == LogNeed::background ? propose_improvement(current, deadline) : std::nullopt;
-    if (need != LogNeed::write && !logs_.has_lost_log(current)) return std::nullopt;
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
+    const bool replaces_abandoned_log = need == LogNeed::background && failures == 0 && !options_.read_only &&
+                                        now_ns() >= seen_.first_seen_ns + kReplaceAbandonedLogNs &&
+                                        logs_.may_be_abandoned(current);
+    if (need != LogNeed::write && !logs_.has_lost_log(current) && !replaces_abandoned_log) return std::nullopt;
     EpochRecord next = new_record(std::min(failures + 1, kMaxFailures));
     // After a second failure, the writers probably cannot use each other's logs.
     if (failures == 0 && !logs_.is_redis_down(current)) logs_.name_own_log(next, deadline);
