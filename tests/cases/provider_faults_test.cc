@@ -67,7 +67,7 @@ TEST_P(CaseE08, ExistsAndReadAgreeInEveryState) {
   (void)list("/");
   expect_consistent("/f", "in a cached listing");
   expect_consistent("/g", "absent from a cached listing");
-  domain->new_epoch();
+  EXPECT_TRUE(domain->new_epoch());
   expect_consistent("/f", "evicted");
   ASSERT_TRUE(cached->rename(ctx, path_of("/f"), path_of("/g")));
   expect_consistent("/f", "moved away");
@@ -86,7 +86,7 @@ TEST_P(CaseE11, BackendErrorDuringFillIsNotCached) {
     return Error{calls % 4 == 1 ? ErrorCode::io : ErrorCode::timeout, std::string(path.text())};
   });
   for (int i = 0; i < 4; ++i) {
-    domain->new_epoch();
+    EXPECT_TRUE(domain->new_epoch());
     const std::string text = read("/f");
     EXPECT_TRUE(text == std::string(5'000, 'x') || text == "ERROR io" || text == "ERROR timeout");
   }
@@ -222,7 +222,7 @@ class CaseF20 : public CachedStack {};
 TEST_P(CaseF20, SlowReaderDoesNotCacheStaleData) {
   put_in_backend("/f", "old");
   for (const char* point : {"fill.after_backend_read", "fill.before_put"}) {
-    domain->new_epoch();
+    EXPECT_TRUE(domain->new_epoch());
     put_in_backend("/f", "old");
     auto armed = PausePoints::arm(point);
     std::jthread slow([this] { (void)read("/f"); });

@@ -332,7 +332,7 @@ TEST_P(CaseD44Cached, AllReadersSeeSameMtime) {
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);
   (void)list("/");
-  domain->new_epoch();  // as if evicted
+  EXPECT_TRUE(domain->new_epoch());  // as if evicted
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   (void)list("/");
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);

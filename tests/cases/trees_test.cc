@@ -100,7 +100,7 @@ TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
     content += std::string(kPieceBytes, static_cast<char>('a' + piece % 26));
   put_in_backend("/f", content);
   for (const int percent : {10, 50, 99}) {
-    domain->new_epoch();
+    EXPECT_TRUE(domain->new_epoch());
     files.add(FaultyFiles::Fault("pread").times(percent).at_most(kPieceBytes));
     files.add(FaultyFiles::Fault("pread", EIO));  // fails after the short reads above
     EXPECT_TRUE(read("/f") == "ERROR io") << percent;

@@ -116,18 +116,18 @@ TEST_F(AliasTest, WriteThroughTwoSymlinksIsSeenAtTheTarget) {
   EXPECT_EQ(read("/other/g"), "o");
 }
 
-// Two names of one file are written concurrently. The second write's record is dropped before the first write's put.
-TEST_F(AliasTest, OverwrittenValueIsNotCachedAfterRecordsAreDropped) {
+// Two names of one file are written concurrently. The second write commits before the first one does.
+TEST_F(AliasTest, OverwrittenValueIsNotCached) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
-  const std::function<void()> record_droppers[] = {[&] { (void)domain->invalidation_worker().sweep(); },
-                                                   [&] { domain->new_epoch(); }};
-  for (const auto& drop_records : record_droppers) {
+  const std::function<void()> interludes[] = {[&] { (void)domain->invalidation_worker().sweep(); },
+                                              [&] { EXPECT_TRUE(domain->new_epoch()); }};
+  for (const auto& interlude : interludes) {
     auto paused = PausePoints::arm("mutation.after_backend");
     std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
     ASSERT_TRUE(paused->wait_for_arrival());
     EXPECT_TRUE(write("/link/f", "second"));
-    drop_records();
+    interlude();
     paused->release();
     writer.join();
     EXPECT_EQ(read("/real/f"), "second");

@@ -227,15 +227,13 @@ TEST_F(CachedFileSystemTest, InvalidateCoversTheSubtree) {
   EXPECT_EQ(read("/d/f"), "two");
 }
 
-TEST_F(CachedFileSystemTest, DropsRecordsOnceStaleEntriesAreGone) {
+TEST_F(CachedFileSystemTest, SweepDeletesTheEntriesOfARemovedDirectory) {
   ASSERT_TRUE(mkdir("/d"));
   for (int i = 0; i < 100; ++i) ASSERT_TRUE(write("/d/f" + std::to_string(i), "x"));
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
-  EXPECT_EQ(domain->table().path_records(), 0U);
+  ASSERT_TRUE(write("/kept", "x"));
+  cached->suspect(path_of("/"));  // an entry that only needs revalidation is not garbage
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  EXPECT_EQ(domain->table().subtree_records(), 1U);
-  ASSERT_TRUE(domain->invalidation_worker().sweep());
-  EXPECT_EQ(domain->table().subtree_records(), 0U);
+  EXPECT_EQ(domain->invalidation_worker().sweep().value_or(0), 100U);
   EXPECT_EQ(read("/d/f1"), "ERROR not_found");
 }
 

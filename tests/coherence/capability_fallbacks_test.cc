@@ -2,6 +2,7 @@
 // the same, and expiry_test.cc covers providers without native_ttl.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/measuring_provider.h"
 
@@ -74,25 +75,15 @@ TEST_F(CapabilityFallback, RemoteCallsHaveATimeoutAndAConcurrencyLimit) {
   EXPECT_EQ(measured->peak_concurrency(), 1U);
 }
 
-TEST_F(CapabilityFallback, MayResurrectKeepsRecords) {
-  for (const bool may_resurrect : {false, true}) {
-    open_with_capabilities([may_resurrect](ProviderCapabilities& c) { c.may_resurrect = may_resurrect; });
-    put_in_backend("/f", "old");
-    EXPECT_EQ(read("/f"), "old");
-    ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
-    EXPECT_EQ(domain->table().path_records() > 0, may_resurrect) << "the record stays only if the delete can be undone";
-  }
-}
-
-TEST_F(CapabilityFallback, WithoutEnumerationKeepsSubtreeRecords) {
+TEST_F(CapabilityFallback, WithoutEnumerationKeepsTheEntriesOfRemovedDirectories) {
   for (const bool enumerates : {false, true}) {
     open_with_capabilities([enumerates](ProviderCapabilities& c) { c.enumerates = enumerates; });
     put_in_backend("/d/f", "old");
     EXPECT_EQ(read("/d/f"), "old");
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
     EXPECT_EQ(kind_of(domain->invalidation_worker().sweep()), enumerates ? "ok" : "not_supported");
-    EXPECT_EQ(domain->table().subtree_records() == 0, enumerates);
+    EXPECT_EQ(std::ranges::none_of(provider->keys(), [](const std::string& key) { return key.starts_with("file:"); }),
+              enumerates);
     EXPECT_EQ(read("/d/f"), "ERROR not_found");
   }
 }

@@ -67,9 +67,6 @@ TEST_P(FillRace, SlowFillDoesNotRestoreOldData) {
   reader.join();
   EXPECT_TRUE(slow_read == "old" || slow_read == mutation.expected) << slow_read;
   EXPECT_EQ(read("/d/f"), mutation.expected) << "after the fill";
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
-  EXPECT_EQ(read("/d/f"), mutation.expected) << "after the records were dropped";
-  EXPECT_EQ(domain->table().path_records(), 0U);
 }
 
 // The mutation is paused at each step in turn. Reads must match the backend throughout.
@@ -107,31 +104,16 @@ INSTANTIATE_TEST_SUITE_P(AllMutations, FillRace,
 
 class FillRaceRules : public CacheFixture {};
 
-// Without the second erase a fill's late put would outlive the record.
-TEST_F(FillRaceRules, WithoutTheSecondEraseAFillOutlivesTheRecord) {
-  put_in_backend("/d/f", "old");
-  RuleSwitch off(Rule::kSecondErase);
-  auto armed = PausePoints::arm("fill.before_put");
-  std::jthread reader([&] { (void)read("/d/f"); });
-  ASSERT_TRUE(armed->wait_for_arrival());
-  ASSERT_TRUE(cached->remove(ctx, kRacedFile));
-  armed->release();
-  reader.join();
-  EXPECT_EQ(read("/d/f"), "old") << "expected a stale read without the rule";
-}
-
 TEST_F(FillRaceRules, WithoutTheStampCheckALateFillIsServed) {
   put_in_backend("/d/f", "old");
   RuleSwitch off(Rule::kStampCheck);
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  auto hold = PausePoints::arm("invalidation.before_erase");  // blocks the second delete
   ASSERT_TRUE(cached->write(ctx, kRacedFile, "new!", 0, WriteFlag::append));
   armed->release();
   reader.join();
   EXPECT_EQ(read("/d/f"), "old");
-  hold->release();
 }
 
 }  // namespace

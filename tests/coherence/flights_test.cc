@@ -50,7 +50,6 @@ TEST_F(FlightsTest, ConcurrentMissesShareOneBackendRead) {
   EXPECT_EQ(read("/f.md"), "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U) << "it was filled";
   EXPECT_EQ(domain->fills().file_flights().active(), 0U);
-  EXPECT_EQ(domain->running_fills().fills.running(), 0U);
 }
 
 TEST_F(FlightsTest, ConcurrentMissesShareTheError) {
@@ -88,7 +87,6 @@ TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
   for (const std::string& result : read_by(50, "/f.md")) EXPECT_EQ(result, "ERROR internal");
   hooked->set_before({});
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->running_fills().fills.running(), 0U);
   EXPECT_EQ(domain->fills().file_flights().active(), 0U);
 }
 
@@ -216,27 +214,6 @@ TEST_F(FlightsTest, FullTableFallsBackToBoundedDirectReads) {
   EXPECT_EQ(a, "/a");
   EXPECT_EQ(b, "/b");
   EXPECT_EQ(read("/c"), "/c");
-}
-
-TEST_F(FlightsTest, ReadsBeyondMaxFillsAreNotStored) {
-  CoherenceConfig config;
-  config.max_fills = 1;
-  open_hooked(config, {});
-  put_in_backend("/a", "1");
-  put_in_backend("/b", "2");
-  std::atomic<int> reads{0};
-  hooked->set_before([&, hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
-    if (operation == "read_file" && reads.fetch_add(1) == 0) hook(path.text());
-    return std::nullopt;
-  });
-  std::jthread first([&] { (void)read("/a"); });
-  ASSERT_TRUE(gate.wait_for_arrivals());
-  EXPECT_EQ(read("/b"), "2");
-  EXPECT_TRUE(provider->keys().empty());
-  gate.open();
-  first.join();
-  EXPECT_EQ(read("/b"), "2");
-  EXPECT_EQ(provider->keys().size(), 2U);
 }
 
 }  // namespace

@@ -198,10 +198,7 @@ class LateAncestors : public ImplicitAncestors {};
 TEST_P(LateAncestors, TimedOutCallRecreatesRemovedParents) {
   reopen(false);
   ASSERT_TRUE(GetParam().run(*backend, at(kLeaf)));  // the parents exist when the call starts
-  hooked->set_before([](std::string_view operation, PathView) -> std::optional<Error> {
-    if (operation == "stat") return std::nullopt;
-    return Error{ErrorCode::timeout, "injected"};
-  });
+  hooked->set_before([](std::string_view, PathView) { return std::optional(Error{ErrorCode::timeout, "injected"}); });
   ASSERT_FALSE(GetParam().run(*cached, at(kLeaf)));
   hooked->set_before({});
   ASSERT_TRUE(cached->remove_all(ctx, at("/a")));

@@ -125,8 +125,8 @@ TEST_F(MountsTest, ParentRemovedDuringACopyIsListedAfterwards) {
   for (const bool ensure : {false, true}) {
     open({}, {});
     put_in_backend("/source", "x");
-    ASSERT_TRUE(mkdir("/d"));
-    EXPECT_EQ(list("/"), "d source");
+    ASSERT_TRUE(ensure || mkdir("/d"));  // if the parent exists, ensure_parent_dirs() is not a mutation
+    EXPECT_EQ(list("/"), ensure ? "source" : "d source");
     auto armed = PausePoints::arm("mutation.before_backend");
     std::jthread copier([&] {
       if (ensure) {

@@ -149,23 +149,24 @@ TEST_F(NearTierTest, ServesDuringAProviderOutage) {
   EXPECT_EQ(read("/d/f"), "new") << "the provider's old entry was deleted or is rejected";
 }
 
-TEST_F(NearTierTest, NewIncarnationClearsIt) {
+TEST_F(NearTierTest, NewEpochClearsIt) {
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/f", "changed past the cache");
   EXPECT_EQ(read("/d/f"), "old");
-  provider->new_incarnation();
+  ASSERT_TRUE(domain->new_epoch());
   EXPECT_EQ(near_count(NearCounter::clears), 1U);
   EXPECT_EQ(read("/d/f"), "changed past the cache");
 }
 
-TEST_F(NearTierTest, IsClosedWhileTheCacheIsBypassed) {
+TEST_F(NearTierTest, IsUnusedWhileHitsAreRevalidated) {
   EXPECT_EQ(read("/d/f"), "old");
-  domain->epochs().leave();
+  cached->coordinator().set_unwatched("a test");
   EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   put_in_backend("/d/f", "new");
   EXPECT_EQ(read("/d/f"), "new");
-  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U) << "both tiers are bypassed";
-  ASSERT_TRUE(domain->epochs().begin(7, domain->epochs().leave_count(), provider->incarnation()));
+  EXPECT_EQ(read("/d/f"), "new");
+  EXPECT_EQ(near_count(NearCounter::hits), 0U);
+  cached->coordinator().set_unwatched("");
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
   EXPECT_GT(near_count(NearCounter::hits), 0U);
@@ -240,7 +241,6 @@ TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(provider->key_calls(Op::erase, key_of("/d/f", ObjectKind::file).text()), erases);
-  EXPECT_EQ(domain->counters().read(CacheCounter::second_erase), 0U);
 }
 
 TEST_F(NearTierTest, ReportsMetrics) {

@@ -64,9 +64,9 @@ TEST_F(NegativeTest, OtherErrorsAreNotCached) {
     fail_operation("read_file", code);
     EXPECT_EQ(read("/.abstract.md"), "ERROR " + std::string(kind_name(code)));
     hooked->set_before({});
-    domain->new_epoch();
+    EXPECT_TRUE(domain->new_epoch());
     EXPECT_EQ(read("/.abstract.md"), "there") << kind_name(code);
-    domain->new_epoch();
+    EXPECT_TRUE(domain->new_epoch());
   }
   EXPECT_EQ(negative_hits(), 0U);
 }
@@ -157,13 +157,13 @@ TEST_P(NegativeInvalidation, CreationInvalidatesTheEntryOfASlowRead) {
 INSTANTIATE_TEST_SUITE_P(Creations, NegativeInvalidation, ::testing::ValuesIn(creations()),
                          [](const auto& info) { return std::string(info.param.name); });
 
-// A new epoch drops the records, so the negative entry of an older read must be rejected by its epoch.
+// The negative entry of an older read arrives after a write and a new epoch.
 TEST_F(NegativeTest, RejectsAnEntryOfAnOlderEpoch) {
   auto armed = PausePoints::arm("negative.before_insert");
   std::jthread reader([&] { (void)read("/.abstract.md"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write("/.abstract.md", "there"));
-  domain->new_epoch();
+  EXPECT_TRUE(domain->new_epoch());
   armed->release();
   reader.join();
   EXPECT_EQ(read("/.abstract.md"), "there");

@@ -182,9 +182,13 @@ TEST(AccountShare, ImportDoesNotEvictOtherAccounts) {
       EXPECT_TRUE(cached.write(ctx, path("loud", i), data, 0, WriteFlag::create));
       for (int times = 0; times < 3; ++times) EXPECT_TRUE(cached.read(ctx, path("loud", i), 0, 0));
     }
-    const uint64_t before = cached.count(CacheCounter::file_hit);
+    // An entry whose record collides with that of an imported file is revalidated, but it was not evicted.
+    const auto found = [&] {
+      return cached.count(CacheCounter::file_hit) + domain->counters().read(CacheCounter::revalidate_failed);
+    };
+    const uint64_t before = found();
     for (int i = 0; i < kWorkingSet; ++i) EXPECT_TRUE(cached.read(ctx, path("quiet", i), 0, 0));
-    return static_cast<double>(cached.count(CacheCounter::file_hit) - before) / kWorkingSet;
+    return static_cast<double>(found() - before) / kWorkingSet;
   };
   EXPECT_GE(hit_rate_of_other_account(50), 0.95);
   EXPECT_LT(hit_rate_of_other_account(100), 0.5) << "without a limit, the working set is evicted";

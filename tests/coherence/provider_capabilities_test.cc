@@ -4,7 +4,6 @@
 #include <functional>
 
 #include "tests/coherence/hooked_fixture.h"
-#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -23,7 +22,6 @@ std::vector<CapabilityCase> capability_cases() {
       {"no_batch_put", [](ProviderCapabilities& c) { c.batch_put = false; }},
       {"no_atomic_put", [](ProviderCapabilities& c) { c.atomic_put = 0; }},
       {"no_zero_copy", [](ProviderCapabilities& c) { c.zero_copy = false; }},
-      {"may_resurrect", [](ProviderCapabilities& c) { c.may_resurrect = true; }},
       {"no_enumeration", [](ProviderCapabilities& c) { c.enumerates = false; }},
       {"small_values", [](ProviderCapabilities& c) { c.max_value_bytes = 160; }},
       {"one_key_a_batch", [](ProviderCapabilities& c) { c.max_batch_keys = 1; }},
@@ -118,26 +116,14 @@ TEST_F(UnknownPutTest, LateFillPutIsNotServed) {
   EXPECT_EQ(read("/f"), "old+new");
 }
 
-TEST_F(UnknownPutTest, MarkKeepsTheSubtreeRecord) {
+TEST_F(UnknownPutTest, LatePutAfterASweepIsNotServed) {
   put_in_backend("/d/f", "old");
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
   ASSERT_TRUE(domain->invalidation_worker().sweep());
-  EXPECT_GE(domain->table().subtree_records(), 1U);
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
-}
-
-TEST_F(UnknownPutTest, WithoutTheMarkTheLatePutIsServed) {
-  RuleSwitch off(Rule::kUnknownPutMarks);
-  put_in_backend("/f", "old");
-  provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
-  EXPECT_EQ(read("/f"), "old");
-  ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
-  EXPECT_EQ(provider->land_all(), 1U);
-  EXPECT_EQ(read("/f"), "old") << "expected a stale read without the rule";
 }
 
 }  // namespace

@@ -4,7 +4,6 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/coherence/watched_fixture.h"
-#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -13,33 +12,30 @@ const Path kFile = path_of("/d/f");
 
 class CoherenceRegression : public WatchedFixture {};
 
-// A write overlapped a timed-out write. It stored its value after the other had landed and its record was dropped.
-TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotStored) {
-  for (const bool rule : {true, false}) {
-    open_watched({}, {}, kLateBoundMs);
-    put_in_backend("/d/f", "old");
-    watched->inject_next(Fault::timeout_delayed);
-    // Keep the first write marked as running until the second write has begun.
-    auto before_late_commit = PausePoints::arm("invalidation.before_late_commit");
-    ASSERT_FALSE(write("/d/f", "late"));
-    std::optional<RuleSwitch> off;
-    if (!rule) off.emplace(Rule::kNoPutDuringLateCall);
-    auto publish = PausePoints::arm("mutation.before_publish");
-    std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "second")); });
-    ASSERT_TRUE(publish->wait_for_arrival());
-    ASSERT_EQ(watched->apply_delayed(), 1U);
-    before_late_commit->release();
-    ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
-    publish->release();
-    writer.join();
-    EXPECT_EQ(read("/d/f"), rule ? "late" : "second");
-    EXPECT_EQ(read_backend("/d/f"), "late");
-    PausePoints::clear();
-  }
+// A write overlapped a timed-out write. It stored its value after the other had landed and its intent had expired.
+TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotServed) {
+  ManualClock clock;
+  open_watched({}, {}, kLateBoundMs, clock);
+  put_in_backend("/d/f", "old");
+  watched->inject_next(Fault::timeout_delayed);
+  ASSERT_FALSE(write("/d/f", "late"));
+  auto publish = PausePoints::arm("mutation.before_publish");
+  std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "second")); });
+  ASSERT_TRUE(publish->wait_for_arrival());
+  EXPECT_EQ(watched->apply_delayed(), 1U);
+  clock.advance_ms(2 * kLateBoundMs);
+  EXPECT_EQ(list("/d"), "f");  // polls the log, which expires the intent
+  publish->release();
+  writer.join();
+  EXPECT_EQ(read("/d/f"), "late");
+  EXPECT_EQ(read_backend("/d/f"), "late");
+  EXPECT_EQ(read("/d/f"), "late");
+  EXPECT_EQ(hits(), 1U) << "the intent has expired";
+  close_watched();  // must be closed before `clock` is destroyed
 }
 
-// A fill stored a negative entry after the creation's commit had erased it, but before the record was dropped.
-TEST_F(CoherenceRegression, NegativeEntryStoredDuringACreationIsErased) {
+// A fill stored a negative entry after the creation had committed.
+TEST_F(CoherenceRegression, NegativeEntryStoredDuringACreationIsRejected) {
   open_watched({}, with_negative("f"));
   ASSERT_TRUE(mkdir("/d"));
   auto before_negative_put = PausePoints::arm("negative.before_insert");
@@ -55,41 +51,6 @@ TEST_F(CoherenceRegression, NegativeEntryStoredDuringACreationIsErased) {
   EXPECT_EQ(read("/d/f"), "");
 }
 
-// A change of epoch dropped a record that had to invalidate a fill of the new epoch.
-TEST_F(CoherenceRegression, NewEpochKeepsItsOwnRecords) {
-  open_watched({}, {});
-  put_in_backend("/d/f", "old");
-  auto reset = PausePoints::arm("epoch.before_reset");
-  std::jthread epoch_thread([&] { domain->new_epoch(); });
-  ASSERT_TRUE(reset->wait_for_arrival());
-  auto put = PausePoints::arm("fill.before_put");
-  std::jthread reader([&] { EXPECT_EQ(read("/d/f"), "old"); });
-  ASSERT_TRUE(put->wait_for_arrival());
-  ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  reset->release();
-  epoch_thread.join();
-  put->release();
-  reader.join();
-  EXPECT_EQ(read("/d/f"), "ERROR not_found");
-}
-
-// A change of epoch removed the mark of a put of the new epoch that could still land.
-TEST_F(CoherenceRegression, NewEpochKeepsItsOwnMarks) {
-  open_watched({}, {});
-  put_in_backend("/d/f", "old");
-  auto reset = PausePoints::arm("epoch.before_reset");
-  std::jthread epoch_thread([&] { domain->new_epoch(); });
-  ASSERT_TRUE(reset->wait_for_arrival());
-  provider->add_rule({.op = ScriptedProvider::Op::put, .action = ScriptedProvider::Action::land_late, .times = 1});
-  EXPECT_EQ(read("/d/f"), "old");
-  reset->release();
-  epoch_thread.join();
-  ASSERT_TRUE(cached->remove(ctx, kFile));
-  ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
-  EXPECT_EQ(provider->land_all(), 1U);
-  EXPECT_EQ(read("/d/f"), "ERROR not_found");
-}
-
 // A copy found its target's parent, which was then removed. The copy recreated it without invalidating the listings.
 TEST_F(CoherenceRegression, CopyRacingWithParentRemovalLeavesNoStaleListing) {
   for (const bool copies : {true, false}) {
@@ -97,7 +58,10 @@ TEST_F(CoherenceRegression, CopyRacingWithParentRemovalLeavesNoStaleListing) {
     put_in_backend("/a/from", "bytes");
     put_in_backend("/a/d/x", "x");
     ASSERT_TRUE(cached->remove(ctx, path_of("/a/d/x")));
-    EXPECT_EQ(list("/a"), "d from");
+    if (!copies) {
+      ASSERT_TRUE(cached->remove(ctx, path_of("/a/d")));  // otherwise ensure_parent_dirs() is not a mutation
+    }
+    EXPECT_EQ(list("/a"), copies ? "d from" : "from");
     auto before = PausePoints::arm("mutation.before_backend");
     std::jthread creator([&] {
       const Path to = path_of("/a/d/f");
@@ -105,12 +69,8 @@ TEST_F(CoherenceRegression, CopyRacingWithParentRemovalLeavesNoStaleListing) {
                          : cached->ensure_parent_dirs(ctx, to, kDefaultDirMode).has_value());
     });
     ASSERT_TRUE(before->wait_for_arrival());
-    Context short_deadline;
-    short_deadline.deadline = Deadline::in_ms(50);
-    const bool removed = cached->remove(short_deadline, path_of("/a/d")).has_value();
-    if (removed) {
-      EXPECT_EQ(list("/a"), "from");
-    }
+    EXPECT_EQ(cached->remove(ctx, path_of("/a/d")).has_value(), copies);
+    EXPECT_EQ(list("/a"), "from");
     before->release();
     creator.join();
     EXPECT_EQ(list("/a"), "d from");

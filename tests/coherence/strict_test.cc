@@ -132,13 +132,13 @@ TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
   EXPECT_GT(hits(), before) << "the cache is in use again";
 }
 
-// A call that the breaker rejected was never sent. It marks no key, so an outage does not force a new epoch.
-TEST_F(BypassTest, OutageMarksOnlyKeysThatWereSent) {
+// Failed deletes wait in a bounded queue. Reads stay coherent when it overflows.
+TEST_F(BypassTest, OutageOverflowsTheRetryQueue) {
   CoherenceConfig config;
   config.guard.failures_to_open = 2;
   config.guard.first_pause_ms = 60'000;
   config.guard.max_pause_ms = 60'000;
-  config.table.max_marked_keys = 16;
+  config.max_pending = 16;
   open_hooked(config, {});
   provider->set_down(true);
   for (int i = 0; i < 200; ++i) {
@@ -148,7 +148,8 @@ TEST_F(BypassTest, OutageMarksOnlyKeysThatWereSent) {
     EXPECT_TRUE(write(path, "y"));
     EXPECT_EQ(read(path), "y");
   }
-  EXPECT_LE(domain->table().marked(), 2U);
+  EXPECT_EQ(domain->invalidation_worker().pending(), 16U);
+  EXPECT_GT(domain->counters().read(CacheCounter::retry_queue_overflow), 0U);
   EXPECT_EQ(domain->counters().read(CacheCounter::new_epoch), 0U);
 }
 

@@ -92,12 +92,12 @@ TEST_F(VerifySample, NonBlockingReadDefersTheSample) {
   EXPECT_GE(sampled(), 7U);
 }
 
-TEST_F(VerifySample, SkipsRevalidatingMounts) {
+TEST_F(VerifySample, SamplesMountsThatRevalidateByAge) {
   CachedMountConfig mount;
   mount.revalidate_ms = 60'000;
   open_with(1, mount);
   for (int i = 0; i < 5; ++i) EXPECT_EQ(read("/d/f"), "data");
-  EXPECT_EQ(sampled(), 0U);
+  EXPECT_GE(sampled(), 4U);
 }
 
 }  // namespace
