@@ -12,7 +12,6 @@
 #include <fstream>
 #include <regex>
 #include <set>
-#include <sstream>
 
 #include "tests/coherence/rule_scenarios.h"
 #include "tests/mutants/mutants.h"
@@ -51,17 +50,17 @@ INSTANTIATE_TEST_SUITE_P(AllRules, RuleSwitchTest, ::testing::ValuesIn(all_rule_
 // The enumerators that the product and the mutant patches pass to rule_enabled().
 std::set<std::string> consulted_rules() {
   std::set<std::string> names;
-  const std::regex pattern(R"(rule_enabled\(Rule::(k\w+)\))");
+  const std::regex pattern(R"(Rule::(k\w+))");
   for (const char* folder : {"ragfs", "tests/mutants"}) {
     for (const auto& file : std::filesystem::recursive_directory_iterator(source_file(folder))) {
       const std::string name = file.path().filename().string();
       const bool is_code = name.ends_with(".cc") || name.ends_with(".h") || name.ends_with(".patch");
       if (!is_code || name == "rules.h" || name.ends_with("_test.cc")) continue;
       std::ifstream stream(file.path());
-      std::stringstream text;
-      text << stream.rdbuf();
-      const std::string source = text.str();
-      for (std::sregex_iterator at(source.begin(), source.end(), pattern), end; at != end; ++at) names.insert((*at)[1]);
+      for (std::string line; std::getline(stream, line);) {
+        if (!line.contains("rule_enabled(")) continue;
+        for (std::sregex_iterator at(line.begin(), line.end(), pattern), end; at != end; ++at) names.insert((*at)[1]);
+      }
     }
   }
   return names;

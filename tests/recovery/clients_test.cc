@@ -118,7 +118,7 @@ TEST_F(Clients, ChildOfAnUncachedProcessAnnouncesItsWrites) {
   EXPECT_EQ(reader.wait(), 0);
 }
 
-// The namespaces have separate caches and logs.
+// The namespaces have separate caches.
 TEST_F(Clients, OfTwoNamespacesOnTheSameFilesSeeEachOthersWrites) {
   ASSERT_EQ(::setenv("XDG_STATE_HOME", (root + "/home").c_str(), 1), 0);
   state = "''";
@@ -134,16 +134,13 @@ TEST_F(Clients, OfTwoNamespacesOnTheSameFilesSeeEachOthersWrites) {
   EXPECT_EQ(read(*other, "/f"), "new");
 }
 
-TEST_F(Clients, ErrorNamesTheConflictingSetting) {
+TEST_F(Clients, WithDifferentCacheSettingsSeeEachOthersWrites) {
   auto one = open(config());
-  ASSERT_TRUE(one);
-  const auto refused = Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"));
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::config);
-  EXPECT_NE(refused.error().message.find("embedded.dram_bytes: 0;"), std::string::npos) << refused.error().message;
-  EXPECT_TRUE(Instance::open(config("      namespace: mine\n      enabled: false\n"))) << "a namespace of its own";
-  one.reset();
-  EXPECT_TRUE(Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"))) << "the first client is gone";
+  auto other = open(config("      embedded: {dram_bytes: 1MiB}\n"));
+  ASSERT_TRUE(one && other);
+  EXPECT_TRUE(hits_eventually(*one, "/f"));
+  EXPECT_EQ(write(*other, "/f", "new"), "");
+  EXPECT_EQ(read(*one, "/f"), "new");
 }
 
 // The settings of one of two processes.
