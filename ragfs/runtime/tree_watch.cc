@@ -13,7 +13,11 @@ WatchHandlers TreeWatch::handlers() {
   using enum WatchHandlers::Change;
   return {.on_change =
               [this](PathView path, WatchHandlers::Change change) {
-                return root_->on_outside_change(path, change == directory, change == renamed_into_place);
+                if (change != directory_attributes) {
+                  return root_->on_outside_change(path, change == directory, change == renamed_into_place);
+                }
+                root_->suspect(path);  // unlike a move, this leaves the nested mounts below it cached
+                return true;
               },
           .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); }};
 }

@@ -94,7 +94,7 @@ class DirectoryWatcher::Impl {
   // Keeps the changes that the handler defers.
   void deliver(bool directories) {
     std::erase_if(changes_, [&](const auto& change) {
-      return (change.second == WatchHandlers::Change::directory) == directories &&
+      return (change.second >= WatchHandlers::Change::directory) == directories &&
              (stopping_ || handlers_.on_change(change.first, change.second));
     });
   }

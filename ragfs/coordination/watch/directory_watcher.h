@@ -19,8 +19,9 @@
 namespace ragfs {
 
 struct WatchHandlers {
-  // `directory`: anything at or below the path may have changed.
-  enum class Change : uint8_t { file, renamed_into_place, directory };
+  // `directory`: anything at or below the path may have changed. `directory_attributes`: the same, because of new
+  // permissions or times, but the directory has not moved.
+  enum class Change : uint8_t { file, renamed_into_place, directory, directory_attributes };
   // `path` is relative to the root. Returns false to receive the event again in 1 ms, because the path has an open
   // intent.
   std::function<bool(PathView path, Change change)> on_change;

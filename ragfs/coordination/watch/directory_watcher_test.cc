@@ -56,7 +56,7 @@ class RecordingWatcher {
  private:
   bool record(PathView path, WatchHandlers::Change change) {
     if (accept_ && !accept_(path)) return false;
-    constexpr std::array kNames = {"file", "renamed", "directory"};
+    constexpr std::array kNames = {"file", "renamed", "directory", "attributes"};
     const MutexLock lock(mutex_);
     changes_.insert(fmt::format("{} {}", kNames[static_cast<size_t>(change)], path.text()));
     changed_.notify_all();
@@ -121,6 +121,8 @@ TEST_F(DirectoryWatcherTest, FollowsDirectoriesThatAppearMoveAndDisappear) {
   ASSERT_TRUE(watcher.sees("directory /a"));
   touch("/a/b/c/1");
   EXPECT_EQ(watcher.until("file /a/b/c/1"), Changes{"file /a/b/c/1"});
+  std::filesystem::permissions(root + "/other", std::filesystem::perms::owner_all);
+  EXPECT_EQ(watcher.until("attributes /other"), Changes{"attributes /other"});
 
   move("/a/b", "/moved");
   ASSERT_TRUE(watcher.sees("directory /moved"));

@@ -145,7 +145,7 @@ void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string
     // The event concerns the watched directory itself. Only the root has no parent that reports it too.
     if (directory.view().is_root() && (mask & IN_ATTRIB) != 0) {
       unscanned_.push_back(directory);
-      changes.emplace(directory, Change::directory);
+      changes.emplace(directory, Change::directory_attributes);
     }
     return;
   }
@@ -163,7 +163,8 @@ void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string
   const bool is_new_link = !is_directory && (mask & (IN_CREATE | IN_MOVED_TO)) != 0 &&
                            has_type(root_fd_, relative_name(*path).c_str(), S_IFLNK);
   const Change file_change = (mask & IN_MOVED_TO) != 0 ? Change::renamed_into_place : Change::file;
-  changes.emplace(*path, is_directory || is_new_link ? Change::directory : file_change);
+  const Change directory_change = (mask & IN_ATTRIB) != 0 ? Change::directory_attributes : Change::directory;
+  changes.emplace(*path, is_directory || is_new_link ? directory_change : file_change);
 }
 
 bool WatchedTree::read_events(ChangeSet& changes) {
