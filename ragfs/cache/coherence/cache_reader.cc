@@ -179,6 +179,7 @@ void CacheReader::copy_to_near(const Query& query, const CacheHit& hit) {
 }
 
 LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline deadline) {
+  tiers_.provider().prefetch(tiers_.key_hash(at, kind));  // a hint for the CPU cache; does no I/O
   const Query query = make_query(at, kind, deadline, NearCopy::yes);
   if (LookupResult result = lookup_near(query); result.hit) return result;
   RAGFS_PAUSE_POINT("lookup.before_get");

@@ -19,7 +19,7 @@ struct Header {
   uint8_t format_version;
   uint8_t kind;
   uint16_t path_size;
-  uint64_t checksum;  // of everything else, see checksum_of()
+  uint64_t checksum;  // of everything else, see envelope_checksum()
   uint64_t identity_hash;
   uint64_t epoch;
   uint64_t stamp;
@@ -49,7 +49,7 @@ uint64_t seed_of(std::string_view object) {
 
 // Hashes the head (Header, path and version) and uses the result as the payload's seed. For small entries this is
 // faster than a streaming hash.
-uint64_t checksum_of(std::string_view head, std::string_view payload) {
+uint64_t envelope_checksum(std::string_view head, std::string_view payload) {
   return hash64(payload, hash64(head.substr(kChecksumEnd), seed_of(head)));
 }
 
@@ -83,7 +83,7 @@ std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload) 
   head.append(reinterpret_cast<const char*>(&header), sizeof header);
   head.append(info.path);
   head.append(info.version);
-  header.checksum = checksum_of(head, payload);
+  header.checksum = envelope_checksum(head, payload);
   std::memcpy(head.data() + offsetof(Header, checksum), &header.checksum, sizeof header.checksum);
   return head;
 }
@@ -98,7 +98,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   }
   const size_t head_size = sizeof header + header.path_size + header.version_size;
   if (object.size() != head_size + header.payload_size || header.scope_size > header.path_size) return std::nullopt;
-  if (verify && checksum_of(object.substr(0, head_size), object.substr(head_size)) != header.checksum) {
+  if (verify && envelope_checksum(object.substr(0, head_size), object.substr(head_size)) != header.checksum) {
     return std::nullopt;
   }
   DecodedEnvelope decoded;
