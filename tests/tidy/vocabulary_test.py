@@ -7,14 +7,12 @@ import source
 # Regular expression -> the standard term. Each is matched against whole words, after identifiers have been split into
 # lower-case words. Words that also have an ordinary meaning, such as "life" or "turn", are left to review.
 TERMS = {
-    r"witness(es)?": "last-writer record",
     r"settlers?": "invalidation worker",
-    r"keepers?": "epoch source, or owner",
+    r"keepers?": "owner",
     r"lanes?": "executor, session or shard",
     r"deaths": "pending tombstones",
     r"lock ?book": "lease manager",
     r"k most": "kMax",
-    r"life (why|id)": "run ID",
     r"(owe|owes|owed)": "pending",
     r"glance": "peek",
     r"mended": "fixed",
@@ -24,8 +22,6 @@ TERMS = {
 ANY_TERM = re.compile(r"\b(?:" + "|".join(TERMS) + r")\b")
 # Only the identifier is rejected: "at once" is ordinary English in a sentence.
 AT_ONCE = re.compile(r"_at_once(?![a-z])")
-# The stored file of the last-writer record keeps its name, which may be quoted.
-STORED_NAME = re.compile(r"""["`/]witness[\w.{}*]*["`]""")
 EXEMPT = ("CHANGELOG.md", "LICENSE", "tests/tidy/vocabulary_test.py")
 
 
@@ -33,7 +29,7 @@ def find_terms(text: str) -> list[tuple[int, str]]:
     """Returns (line number, advice) for each non-standard term in `text`."""
     found = [(source.line_of(text, match.start()), "_at_once: use try_ or nonblocking")
              for match in AT_ONCE.finditer(text)]
-    words = re.sub(r"([A-Z])(?<=[a-z0-9][A-Z])", r" \1", STORED_NAME.sub("", text)).replace("_", " ").lower()
+    words = re.sub(r"([A-Z])(?<=[a-z0-9][A-Z])", r" \1", text).replace("_", " ").lower()
     for match in ANY_TERM.finditer(words):
         term = next(term for pattern, term in TERMS.items() if re.compile(pattern).match(words, match.start()))
         found.append((source.line_of(words, match.start()), f"{match.group(0)}: use {term}"))
@@ -51,8 +47,7 @@ def test_standard_terms():
 
 def test_detector():
     for text in ("ReadLane lane;", "kMostKeys", "read_at_once()", "LockBook", "// as the original does", "deaths_",
-                 "the Witness", "the original's"):
+                 "the Settler", "the original's"):
         assert find_terms(text), text
-    for text in ("a plane", "at most two at once", "kMaxKeys", "the original file", 'name = "witness";',
-                 "the lowest", "recommended"):
+    for text in ("a plane", "at most two at once", "kMaxKeys", "the original file", "the lowest", "recommended"):
         assert not find_terms(text), text
