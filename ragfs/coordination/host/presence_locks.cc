@@ -55,7 +55,7 @@ class PresenceLocks final : public Presence {
     if (!finds_foreign(Role::writing)) return {};
     return fail(ErrorCode::lock_conflict,
                 "another process on this host writes this data without sharing the invalidation log. Use the same "
-                "user, root directory, cache namespace, /dev/shm and IPC namespace for all processes.");
+                "user, root directory, /dev/shm and IPC namespace for all processes.");
   }
 
   Result<bool> announce_writer() override {
