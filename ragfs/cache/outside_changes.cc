@@ -10,8 +10,12 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   const CachePath& at = target.at;
   // A nested mount keeps using its directory wherever that has moved, so its keys are now wrong.
   if (is_directory && !path.is_root()) mount_.identity()->nested.mark_subtree_moved(at.path);
-  const bool is_current = at.make_current(Deadline::in_ms(kPollTimeoutMs));
-  if (is_current && at.check_entry(ObjectKind::file, at.view().now()) == Freshness::open_intent) return false;
+  if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
+    // Only the intent of a subtree makes readers bypass the entries below a directory.
+    const Stamp now = at.view().now();
+    const Freshness freshness = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
+    if (freshness == Freshness::open_intent) return false;
+  }
   // Only a rename replaces the inode. A change in place can keep the version, if it falls in the same clock tick.
   if (renamed_into_place && !is_directory && is_own_write(target)) return true;
   mount_.identity()->own_writes.forget(at.backend->object_id(at.path, ObjectKind::file));

@@ -137,6 +137,17 @@ TEST_F(OutsideChangesTest, OwnWriteStaysCached) {
   EXPECT_EQ(read("/d/f"), "theirs");
 }
 
+TEST_F(OutsideChangesTest, DirectoryEventDoesNotWaitForAnIntentThatOmitsItsFiles) {
+  EXPECT_EQ(read("/d/f"), "old");
+  auto paused = PausePoints::arm("mutation.before_commit");
+  std::jthread writer([&] { EXPECT_TRUE(cached->chmod(ctx, path_of("/d"), 0700)); });
+  ASSERT_TRUE(paused->wait_for_arrival());
+  put_in_backend("/d/f", "edited");
+  EXPECT_TRUE(cached->on_outside_change(path_of("/d"), /*is_directory=*/true, false));
+  EXPECT_EQ(read("/d/f"), "edited");
+  paused->release();
+}
+
 TEST_F(OutsideChangesTest, FillThatOverlapsAnEventIsNotTrusted) {
   auto paused = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { EXPECT_EQ(read("/d/f"), "old"); });
