@@ -161,14 +161,14 @@ TEST_P(RestartsOf, LateMountDoesNotTrustEntriesOfEarlierRuns) {
 
 // Another process keeps the log alive, so the restarted process finds entries of its own epoch.
 TEST_P(RestartsOf, EditIsDetectedWhileAnotherProcessKeepsTheLog) {
-  Child keeper([&](Child& self) {
+  Child holder([&](Child& self) {
     auto instance = open(without_cache());
-    const bool wrote = instance && write(*instance, "/g", "by the keeper").empty();
+    const bool wrote = instance && write(*instance, "/g", "by the holder").empty();
     self.notify_parent();
     if (wrote) (void)::pause();  // until the destructor kills it
     return 1;
   });
-  ASSERT_TRUE(keeper.wait_for_notification());
+  ASSERT_TRUE(holder.wait_for_notification());
   EXPECT_EQ(run_reader(), 0);
   put("f", "new");
   EXPECT_EQ(run_warm_reader(), 0);
