@@ -35,6 +35,12 @@ struct BoundClient {
 // returns None instead of blocking or of handling many entries. The package ragfs_asyncio calls it.
 enum class Blocking : uint8_t { allowed, never };
 
+// The result of such a variant after a miss: None, or the exception for a path that is known not to exist.
+inline py::object none_or_not_found(BoundClient& self, const Context& context, std::string_view path, ReadCall call) {
+  if (const auto error = self.client->reader().try_not_found(context, path, call)) throw_error(*error);
+  return py::none();
+}
+
 using ClientClass = py::class_<BoundClient, std::shared_ptr<BoundClient>>;
 
 void bind_files(ClientClass& type);      // read, write, grep, ...

@@ -30,7 +30,7 @@ py::object read(BoundClient& self, py::handle path, py::handle offset, py::handl
   const Context context = context_of(ctx);
   // A memory hit keeps the GIL: it finishes before another thread could take it.
   if (const auto hit = self.client->reader().try_read(context, text, start, length)) return bytes_object(hit->view());
-  if (kBlocking == Blocking::never) return py::none();
+  if (kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::read);
   return bytes_object(
       value_or_throw(without_gil([&] { return self.client->reader().read(context, text, start, length); })).view());
 }
@@ -41,7 +41,7 @@ py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const Context context = context_of(ctx);
   const auto cached = self.client->reader().try_stat(context, text);
   if (cached) return file_dict(*cached);
-  if (kBlocking == Blocking::never) return py::none();
+  if (kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::stat);
   return file_dict(value_or_throw(without_gil([&] { return self.client->reader().stat(context, text); })));
 }
 

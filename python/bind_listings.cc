@@ -54,7 +54,7 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   options.sort_by = sort_by_of(sort_by);
   options.descending = descending_of(sort_order, options.sort_by);
   auto cached = self.client->reader().try_list(context, text, options, kMaxInlineEntries);
-  if (!cached && kBlocking == Blocking::never) return py::none();
+  if (!cached && kBlocking == Blocking::never) return none_or_not_found(self, context, text, ReadCall::read_dir);
   const std::vector<FileInfo> entries =
       cached ? *std::move(cached)
              : value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
@@ -174,7 +174,10 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.directories_only = flag_of(directories_only, "directories_only");
   if (kBlocking == Blocking::never) query.options.max_try_entries = kMaxInlineEntries;
   if (auto cached = try_tree(self, context, text, query)) return *std::move(cached);
-  if (kBlocking == Blocking::never) return py::none();
+  if (kBlocking == Blocking::never) {
+    if (query.options.level_limit == uint64_t{0}) return py::none();  // the path is not checked
+    return none_or_not_found(self, context, text, ReadCall::tree);
+  }
   SkippedPaths skipped;
   query.options.on_unreadable = skipped.sink();
   const auto entries = value_or_throw(without_gil([&] { return self.client->reader().tree(context, text, query); }));

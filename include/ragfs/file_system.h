@@ -257,6 +257,9 @@ struct GrepMatch {
 // Receives each match as it is found; returns false to stop.
 using GrepSink = std::function<bool(GrepMatch&&)>;
 
+// The blocking call that try_not_found() replaces.
+enum class ReadCall : uint8_t { read, stat, read_dir, tree };
+
 // Properties that higher layers may rely on. Constant for the lifetime of the file system.
 struct FileSystemTraits {
   std::string type;  // "localfs", "memfs", ...
@@ -279,6 +282,8 @@ struct FileSystemTraits {
   int64_t late_apply_bound_ms = 0;
   Durability durability = Durability::none;  // guaranteed for every acknowledged mutation
   std::string durability_limit = {};         // why the storage provides less than configured; empty if unknown
+  // The exceptions to `listings_prove_absence`: true for a path that the backend rejects or never lists. May be empty.
+  std::function<bool(PathView)> is_unlistable = {};
 };
 
 class FileSystem {
@@ -349,6 +354,8 @@ class FileSystem {
   virtual Result<FileInfo> stat(const Context& ctx, PathView path) = 0;
   // Non-blocking stat(); see try_read(). Also returns nullopt if the path does not exist.
   virtual std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
+  // Returns true if `call` would fail with not_found, and then counts as that call. Never blocks; see try_read().
+  virtual bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   // Returns false only if the path is known not to exist. A failed lookup is an error.
   virtual Result<bool> exists(const Context& ctx, PathView path);
 

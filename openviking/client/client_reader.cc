@@ -146,6 +146,16 @@ bool ClientReader::try_tree(const Context& ctx, std::string_view path, const Tre
   });
 }
 
+std::optional<ClientError> ClientReader::try_not_found(const Context& ctx, std::string_view path, ReadCall call) {
+  const ClientOp op = call == ReadCall::read   ? ClientOp::read
+                      : call == ReadCall::stat ? ClientOp::stat
+                                               : ClientOp::list;
+  ResolvedPath location;
+  if (!resolve_cached(path, op, location)) return std::nullopt;
+  if (!location.mount.file_system->try_not_found(ctx, location.in_mount(), call)) return std::nullopt;
+  return to_client_error(fail_at(ErrorCode::not_found, location.in_mount()).error(), location.plugin(), op);
+}
+
 bool ClientReader::resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location) {
   if (!instance_.is_caching()) return false;
   return resolver_.resolve(path, op, location).has_value() && !location.mount.file_system->traits().control;

@@ -45,6 +45,8 @@ class ClientReader {
                                                 size_t max_entries);
   // Passes the entries of tree() to `sink`. If try_tree() returns false, `sink` was not called.
   bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
+  // After one of the above has failed: the error of the blocking method, if the path is known not to exist.
+  std::optional<ClientError> try_not_found(const Context& ctx, std::string_view path, ReadCall call);
 
   ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   ClientResult<FileInfo> stat(const Context& ctx, std::string_view path);

@@ -10,7 +10,8 @@ from typing import Any
 
 from ragfs_python import RAGFSBindingClient
 
-# The non-blocking variant of each method. It returns None unless the result is in this process's memory.
+# The non-blocking variant of each method. It returns None unless this process's memory has the result, or shows that
+# the path does not exist.
 _ATTEMPTS = {"read": "_try_read", "cat": "_try_read", "stat": "_try_stat", "ls": "_try_ls",
              "tree_directory": "_try_tree_directory"}
 _BUDGET = 64  # small hits between two pauses
@@ -62,6 +63,9 @@ async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: d
         result = getattr(client, attempt)(*args, **kwargs)
     except TypeError:  # the message would name the variant instead of the method
         return None
+    except Exception:
+        pacer.budget -= 1
+        raise
     if result is not None:
         units = _UNITS_PER_HIT.get(type(result))
         pacer.budget -= 1 + (len(result) // units if units else 0)

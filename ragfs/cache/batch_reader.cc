@@ -103,6 +103,10 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (lookups.needs_revalidation(slots[i])) {
       if (std::optional<CacheHit> hit = lookups.revalidate(ctx, slots[i])) return serve(i, std::move(*hit).payload());
     }
+    if (reads_.is_unlisted(ctx, lookups.target(slots[i]))) {
+      results[i] = fail_at(ErrorCode::not_found, paths[i]);
+      return;
+    }
     reads_.count_miss(paths[i], /*triggers_read_ahead=*/false);
     results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
   });
@@ -155,8 +159,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
       const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
       if (serve(i, file ? &*file : nullptr)) return;
     }
-    mount_.counters().add(CacheCounter::stat_miss);
-    results[i] = mount_.backend().stat(ctx, paths[i]);
+    results[i] = reads_.load_stat(ctx, paths[i]);
   });
   return results;
 }

@@ -25,7 +25,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       read_ahead_(make_read_ahead(mount_, *domain_)),
       writes_(mount_, *domain_, read_ahead_.get()),
       verifier_(mount_, domain_->reader(), writes_, config.verify_one_in),
-      reads_(mount_, domain_->reader(), domain_->fills(), verifier_, read_ahead_.get()),
+      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), verifier_, read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier()),
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, domain_->read_executor()),

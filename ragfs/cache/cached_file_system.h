@@ -45,6 +45,9 @@ class CachedFileSystem final : public FileSystem {
     return reads_.try_read_dir(ctx, path, max_entries);
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return reads_.try_stat(ctx, path); }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return reads_.try_not_found(ctx, path, call);
+  }
   Result<bool> exists(const Context& ctx, PathView path) override { return reads_.exists(ctx, path); }
 
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
@@ -77,6 +80,7 @@ class CachedFileSystem final : public FileSystem {
     return writes_.mkdir(ctx, path, mode);
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
+    if (!traits().implicit_directories && reads_.is_known_remote_directory(ctx, path.parent())) return {};
     return writes_.ensure_parent_dirs(ctx, path, mode);
   }
   FlaggedResult<void> remove(const Context& ctx, PathView path) override { return writes_.remove(ctx, path); }

@@ -24,6 +24,11 @@ Result<Bytes> data_of_file(Result<FileContent> content, FileMeta* meta) {
   return std::move(content->data);
 }
 
+template <typename T>
+bool is_not_found(const Result<T>& result) {
+  return !result && result.error().code == ErrorCode::not_found;
+}
+
 }  // namespace
 
 // --- Files ---
@@ -46,7 +51,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
       count_hit(path, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
-    if (is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, path);
+    if (is_known_absent(ctx, target) || is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, path);
     count_miss(path, /*triggers_read_ahead=*/true);
   }
   return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
@@ -84,7 +89,9 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& targe
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, FileMeta* meta) {
-  return data_of_file(fills_.read_file(ctx, mount_, target), meta);
+  Result<FileContent> content = fills_.read_file(ctx, mount_, target);
+  if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
+  return data_of_file(std::move(content), meta);
 }
 
 // --- Lookups ---
@@ -150,6 +157,18 @@ bool ReadPath::is_known_absent(const Context& ctx, const MountPath& target) {
   return true;
 }
 
+bool ReadPath::is_unlisted(const Context& ctx, const MountPath& target) {
+  if (!ancestors_.is_absent(ctx, target)) return false;
+  mount_.counters().add(CacheCounter::negative_hit);
+  return true;
+}
+
+bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(MountPath(mount_, path))) return false;
+  mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
+  return true;
+}
+
 void ReadPath::count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead) {
   mount_.counters().add(CacheCounter::file_hit);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
@@ -210,9 +229,12 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const MountPath& target) {
+  if (is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
-  return fills_.read_dir(ctx, mount_, target);
+  Result<SharedListing> listing = fills_.read_dir(ctx, mount_, target);
+  if (is_not_found(listing)) ancestors_.on_not_found(ctx, target);
+  return listing;
 }
 
 void ReadPath::count_listing_hit(PathView path) {
@@ -231,39 +253,17 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
                   .kind = FileKind::file};
 }
 
-CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_listing) const {
-  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload);
-  if (!view) return std::nullopt;
-  if (std::optional<FileInfo> entry = view->find(path.name())) {
-    // A listing describes a symlink itself, whereas stat() follows it.
-    if (entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
-    return CachedStat(std::in_place, *std::move(entry));
-  }
-  // The name is not listed. An empty listing does not prove not_found: a local directory without search permission can
-  // be listed while it is empty, and stat() of a name in it fails with permission_denied.
-  if (!mount_.backend().traits().listings_prove_absence || view->size() == 0) return std::nullopt;
-  if (!mount_.trusts_absence(path, parent_listing.envelope.info.filled_at_ns)) return std::nullopt;
-  return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path));
-}
-
-template <typename Find>
-CachedStat ReadPath::stat_with(const Context& ctx, PathView path, const Find& find_entry) {
-  if (path.is_root() || ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
-  if (const std::optional<CacheHit> file = find_entry(MountPath(mount_, path), ObjectKind::file)) {
-    return CachedStat(std::in_place, stat_from_file(path, *file));
-  }
-  if (!mount_.serves(path.parent())) return std::nullopt;
-  const std::optional<CacheHit> listing = find_entry(MountPath(mount_, path.parent()), ObjectKind::listing);
-  return listing ? stat_from_listing(path, *listing) : std::nullopt;
-}
-
 CachedStat ReadPath::stat_from_cache(const Context& ctx, PathView path) {
-  return stat_with(ctx, path, [&](const MountPath& target, ObjectKind kind) { return find(ctx, target, kind); });
+  if (!may_answer_stat(ctx, path)) return std::nullopt;
+  const MountPath target(mount_, path);
+  const std::optional<CacheHit> file = find(ctx, target, ObjectKind::file);
+  return file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.find(ctx, target);
 }
 
 std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
-  CachedStat cached =
-      stat_with(ctx, path, [&](const MountPath& target, ObjectKind kind) { return try_find(target, kind); });
+  if (!may_answer_stat(ctx, path)) return std::nullopt;
+  const std::optional<CacheHit> file = try_find(MountPath(mount_, path), ObjectKind::file);
+  CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
   mount_.counters().add(CacheCounter::stat_hit);
   return **std::move(cached);
@@ -271,15 +271,31 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   CachedStat cached = stat_from_cache(ctx, path);
-  mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
-  return cached ? *std::move(cached) : mount_.backend().stat(ctx, path);
+  if (!cached) return load_stat(ctx, path);
+  mount_.counters().add(CacheCounter::stat_hit);
+  return *std::move(cached);
+}
+
+Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
+  mount_.counters().add(CacheCounter::stat_miss);
+  CachedStat listed = may_answer_stat(ctx, path) ? ancestors_.fetch(ctx, MountPath(mount_, path)) : std::nullopt;
+  return listed ? *std::move(listed) : mount_.backend().stat(ctx, path);
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
-  const CachedStat cached = stat_from_cache(ctx, path);
+  CachedStat cached = stat_from_cache(ctx, path);
   mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
+  if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, MountPath(mount_, path));
   if (!cached) return mount_.backend().exists(ctx, path);
   return cached->has_value();
+}
+
+bool ReadPath::is_known_remote_directory(const Context& ctx, PathView path) {
+  if (!ancestors_.is_remote() || !may_answer_stat(ctx, path)) return false;
+  const MountPath target(mount_, path);
+  if (find(ctx, target, ObjectKind::listing)) return true;
+  const CachedStat listed = ancestors_.find(ctx, target);
+  return listed && *listed && (*listed)->is_dir();
 }
 
 }  // namespace ragfs

@@ -1,14 +1,15 @@
 // ReadPath: reads, listings and stats of single paths in one cached mount.
 //
-// A read tries this process's memory, then the provider, then the negative cache, and finally the backend through the
-// FillCoordinator. This class decides whether a path may use the cache (MountPolicy), revalidates old entries, and
-// counts hits and misses. The Verifier compares a sample of file hits with the backend.
+// A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
+// backend through the FillCoordinator. This class decides whether a path may use the cache (MountPolicy), revalidates
+// old entries, and counts hits and misses. The Verifier compares a sample of file hits with the backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <optional>
 #include <vector>
 
+#include "ragfs/cache/ancestor_listings.h"
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
@@ -18,14 +19,17 @@ namespace ragfs {
 class ReadAhead;
 class Verifier;
 
-// A stat result from the cache: the file's information or not_found. Empty if the backend must be called.
-using CachedStat = std::optional<Result<FileInfo>>;
-
 class ReadPath {
  public:
   // `read_ahead` may be nullptr.
-  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, Verifier& verifier, ReadAhead* read_ahead)
-      : mount_(mount), reader_(reader), fills_(fills), verifier_(verifier), read_ahead_(read_ahead) {}
+  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints, Verifier& verifier,
+           ReadAhead* read_ahead)
+      : mount_(mount),
+        reader_(reader),
+        fills_(fills),
+        ancestors_(mount, reader, fills, hints),
+        verifier_(verifier),
+        read_ahead_(read_ahead) {}
 
   // As in FileSystem.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
@@ -37,6 +41,7 @@ class ReadPath {
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
   Result<FileInfo> stat(const Context& ctx, PathView path);
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   Result<bool> exists(const Context& ctx, PathView path);
 
   // The remaining methods are the steps of those calls, for batches, walks and warm-up.
@@ -55,18 +60,23 @@ class ReadPath {
   std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const MountPath& target);
+  // The same for the listings of its ancestors. May list one in the backend.
+  bool is_unlisted(const Context& ctx, const MountPath& target);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
-  // The same for a listing; also counts the miss.
+  // The same for a listing; also calls is_unlisted() and counts the miss.
   Result<SharedListing> load_listing(const Context& ctx, const MountPath& target);
 
-  // Answers a stat from the file's own entry, or else from its parent's listing. May block. Counts no hit or miss.
+  // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
   CachedStat stat_from_cache(const Context& ctx, PathView path);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
-  // Empty if the listing cannot answer: the name is a symlink or special file, or the name is missing and the listing
-  // does not prove its absence. That needs a non-empty listing, FileSystemTraits::listings_prove_absence and
-  // MountState::trusts_absence().
-  CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
+  CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
+    return ancestors_.stat_from_parent(path, parent_listing);
+  }
+  // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
+  Result<FileInfo> load_stat(const Context& ctx, PathView path);
+  // True if a remote backend's cached listings show that `path` is a directory.
+  bool is_known_remote_directory(const Context& ctx, PathView path);
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
   // for batches and walks.
@@ -89,13 +99,14 @@ class ReadPath {
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const MountPath& target);
-  // Answers a stat from the file's entry, or else from its parent's listing. `find_entry(target, kind)` is the lookup.
-  template <typename Find>
-  CachedStat stat_with(const Context& ctx, PathView path, const Find& find_entry);
+  bool may_answer_stat(const Context& ctx, PathView path) const {
+    return !path.is_root() && !ctx.bypass_cache && mount_.serves(path);
+  }
 
   MountState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
+  AncestorListings ancestors_;
   Verifier& verifier_;
   ReadAhead* const read_ahead_;
 };

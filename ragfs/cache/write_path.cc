@@ -238,6 +238,9 @@ Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  // An object store creates nothing, because a directory appears with its first file.
+  const FileSystemTraits& traits = backend_.traits();
+  if (traits.implicit_directories && traits.recursive_listing) return backend_.ensure_parent_dirs(ctx, path, mode);
   // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
   if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) return {};
   const MountPath target(mount_, path);

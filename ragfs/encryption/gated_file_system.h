@@ -24,6 +24,9 @@ class GatedFileSystem final : public FileSystemWrapper {
     if (!has_passed_) return std::nullopt;
     return inner_->try_read(ctx, path);
   }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return (has_passed_ || call != ReadCall::read) && inner_->try_not_found(ctx, path, call);
+  }
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
     if (auto passed = pass(ctx); !passed) return std::unexpected(std::move(passed.error()));
     return inner_->create(ctx, path);

@@ -39,6 +39,9 @@ class AgfsView final : public FileSystemWrapper {
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
     return FileSystem::try_read_dir(ctx, path, max_entries);
   }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return FileSystem::try_not_found(ctx, path, call);
+  }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
     return FileSystem::try_tree(ctx, path, options, sink);
   }

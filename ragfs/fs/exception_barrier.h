@@ -72,6 +72,9 @@ class ExceptionBarrier final : public FileSystemWrapper {
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return FileSystem::try_stat(ctx, path);
   }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return FileSystem::try_not_found(ctx, path, call);
+  }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
     return FileSystem::try_tree(ctx, path, options, sink);
   }

@@ -149,6 +149,8 @@ std::optional<std::vector<FileInfo>> FileSystem::try_read_dir(const Context& /*c
 
 std::optional<FileInfo> FileSystem::try_stat(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
 
+bool FileSystem::try_not_found(const Context& /*ctx*/, PathView /*path*/, ReadCall /*call*/) { return false; }
+
 std::optional<Bytes> FileSystem::try_read(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
 
 Result<Path> FileSystem::resolve(const Context& /*ctx*/, PathView path) { return Path(path); }

@@ -64,6 +64,9 @@ class FileSystemWrapper : public FileSystem {
     return inner_->try_read_dir(ctx, path, max_entries);
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return inner_->try_stat(ctx, path); }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return inner_->try_not_found(ctx, path, call);
+  }
   Result<bool> exists(const Context& ctx, PathView path) override { return inner_->exists(ctx, path); }
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
     return inner_->read_many(ctx, paths);

@@ -78,6 +78,9 @@ class CallRecorder final : public FileSystem {
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return record<std::optional<FileInfo>>("try_stat", ctx, path);
   }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    return record<bool>("try_not_found", ctx, path, static_cast<unsigned>(call));
+  }
   Result<bool> exists(const Context& ctx, PathView path) override { return record<Result<bool>>("exists", ctx, path); }
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
     return record<std::vector<Result<Bytes>>>("read_many", ctx, paths);
@@ -192,6 +195,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.stat(ctx, from);
     (void)fs.try_read_dir(ctx, from, 7U);
     (void)fs.try_stat(ctx, from);
+    (void)fs.try_not_found(ctx, from, ReadCall::tree);
     (void)fs.exists(ctx, from);
     (void)fs.read_many(ctx, paths);
     (void)fs.stat_many(ctx, paths);

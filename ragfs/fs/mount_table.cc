@@ -244,6 +244,12 @@ std::optional<FileInfo> MountTable::try_stat(const Context& ctx, PathView path) 
   return found == nullptr ? std::nullopt : found->file_system->try_stat(ctx, path.relative_to(found->path));
 }
 
+bool MountTable::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  const auto table = table_.pin();
+  const Mount* const found = table->find(path);
+  return found != nullptr && found->file_system->try_not_found(ctx, path.relative_to(found->path), call);
+}
+
 std::optional<Bytes> MountTable::try_read(const Context& ctx, PathView path) {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);

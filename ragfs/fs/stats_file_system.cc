@@ -95,6 +95,17 @@ std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView p
   return measure_attempt(Operation::stat, [&] { return inner_->try_stat(ctx, path); });
 }
 
+bool StatsFileSystem::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  if (!inner_->try_not_found(ctx, path, call)) return false;
+  const Operation operation = call == ReadCall::read       ? Operation::read
+                              : call == ReadCall::stat     ? Operation::stat
+                              : call == ReadCall::read_dir ? Operation::read_dir
+                                                           : Operation::tree;
+  stats_.record_call(operation);
+  stats_.record_error(operation, ErrorCode::not_found);
+  return true;
+}
+
 std::optional<Bytes> StatsFileSystem::try_read(const Context& ctx, PathView path) {
   return measure_attempt(Operation::read, [&] { return inner_->try_read(ctx, path); });
 }

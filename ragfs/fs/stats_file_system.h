@@ -43,6 +43,7 @@ class StatsFileSystem final : public FileSystemWrapper {
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;

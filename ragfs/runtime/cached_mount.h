@@ -89,6 +89,10 @@ class CachedMount final : public FileSystem {
     CachedFileSystem* const cache = current_.load(std::memory_order_acquire);
     return cache != nullptr ? cache->try_stat(ctx, path) : std::nullopt;
   }
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
+    CachedFileSystem* const cache = current_.load(std::memory_order_acquire);
+    return cache != nullptr && cache->try_not_found(ctx, path, call);
+  }
   Result<bool> exists(const Context& ctx, PathView path) override { return cache().exists(ctx, path); }
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
     return cache().read_many(ctx, paths);

@@ -29,8 +29,10 @@ HITS = [
     call("read", "/local/a/d/empty"), call("read", "/local/a/d/\u9bc9"), call("read", f" {FILE}/"), call("stat", FILE),
     call("ls", "/local"), call("ls", "/local/a/d"), call("stat", "/local/a/d/sub"), call("ls", "/local/a/d/sub"),
     call("ls", "/local/a/d", offset=1, limit=3, sort_by="name", sort_order="desc"), *([] if ENCRYPTED else TREES)]
+MISSING = [call("read", "/local/a/d/none"), call("stat", "/local/a/d/other"), call("ls", "/local/a/d/no/ne"),
+           call("tree_directory", "/local/a/d/sub/none"), call("stat", f"{FILE}/below")]
 OTHERS = [
-    call("read", "/local/a/d/none"), call("stat", "/local/a/d/none"), call("read", "/local/a/d"), call("ls", FILE),
+    call("read", "/local/a/d"), call("ls", FILE), call("tree_directory", "/local/a/d/sub/none", level_limit=0),
     call("read", "/none/f"), call("read", "/local/../f"), call("read", 7), call("read"), call("stat", FILE, other=1),
     call("read", FILE, ctx={"bypass_cache": "true"}), call("ls", "/local/a/d", {"bypass_cache": "true"}),
     call("ls", "/local/a/wide", limit=1), call("tree_directory", "/local/a", node_limit=1),
@@ -64,15 +66,17 @@ async def outcome(client, name: str, args: tuple, kwargs: dict):
 async def compare(client: AsyncClient, cached: bool) -> None:
     """Both clients give the same outcomes. Hits are inline if `cached`, and everything else uses the executor."""
     executor = use_executor()
-    for item in HITS + OTHERS + INVALID:
+    for item in HITS + MISSING + OTHERS + INVALID:
         first = await outcome(client, *item)
+        if item in MISSING:  # a local directory is listed at the second miss
+            assert await outcome(client, *item) == first, item
         before = executor.calls
         assert await outcome(client, *item) == first == await outcome(client.sync, *item), item
         if item not in INVALID:
-            assert executor.calls - before == (0 if cached and item in HITS else 1), item
-        if item in HITS:  # the synchronous client shares the code for hits, so also compare with the backend
+            assert executor.calls - before == (0 if cached and item in HITS + MISSING else 1), item
+        if item in HITS + MISSING:  # the synchronous client shares the code for hits, so also compare with the backend
             name, args, kwargs = item
-            assert first == getattr(client.sync, name)(*args, **{**kwargs, "ctx": {"bypass_cache": "true"}}), item
+            assert first == await outcome(client.sync, name, args, {**kwargs, "ctx": {"bypass_cache": "true"}}), item
 
 
 async def counts(client: AsyncClient) -> None:

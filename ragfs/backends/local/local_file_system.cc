@@ -26,6 +26,24 @@ FileKind kind_of(unsigned char type) {
   return type == DT_DIR ? FileKind::directory : FileKind::other;
 }
 
+// False if stat() of a name that is not in `entries` may give another result than not_found: the directory ignores
+// case, or it lacks search permission, which only an empty listing survives.
+bool proves_absence(PosixFiles& files, int dir_fd, const std::vector<FileInfo>& entries) {
+  const auto exists = [&](const char* name) {
+    struct stat status = {};
+    return retry_interrupted([&] { return files.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); }) == 0;
+  };
+  if (entries.empty()) return exists(".");
+  for (const FileInfo& entry : entries) {
+    std::string other = entry.name;
+    const auto letter = std::ranges::find_if(other, [](char c) { return (c | 0x20) >= 'a' && (c | 0x20) <= 'z'; });
+    if (letter == other.end()) continue;
+    *letter ^= 0x20;
+    return !exists(other.c_str()) || std::ranges::find(entries, other, &FileInfo::name) != entries.end();
+  }
+  return true;
+}
+
 }  // namespace
 
 Result<void> LocalConfig::validate() const {
@@ -255,6 +273,7 @@ FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, P
         has_stale_temps = has_stale_temps || is_stale_temp(dir_fd, name);
         continue;
       }
+      if (entries.size() >= ctx.max_listing_entries) return fail_at(ErrorCode::too_large, path);
       if (detail == ListDetail::kinds && reader.type() != DT_UNKNOWN) {
         entries.push_back({.name = name, .kind = kind_of(reader.type())});
         continue;
@@ -267,6 +286,8 @@ FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, P
     }
     if (reader.error() < 0) return fail_errno(reader.error(), path);
     if (has_stale_temps) stale_temp_dirs_.add(path);
+    // The flag keeps the listing out of the cache.
+    if (detail == ListDetail::all && !proves_absence(files_, dir_fd, entries)) call.flags.aliased = true;
     return entries;
   });
 }

@@ -10,6 +10,7 @@
 #include "ragfs/backends/s3/listing_builder.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -17,6 +18,7 @@ namespace {
 // How long a timed-out write may still take effect. Proxies and stores typically abandon a request after 60 s.
 constexpr int64_t kLateApplyMs = 120'000;
 constexpr int64_t kClockSkewWarningSeconds = 60;
+constexpr size_t kEntriesPerProbe = 16;  // for Context::max_listing_entries
 constexpr uint64_t kMaxOffset = uint64_t{1} << 62;
 
 FileInfo file_info(PathView path, const ObjectMeta& meta) {
@@ -58,6 +60,10 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
   traits_.identity = identity_of(config, codec_.base());
   traits_.implicit_directories = true;
   traits_.recursive_listing = true;
+  traits_.listings_prove_absence = true;
+  traits_.is_unlistable = [codec = codec_](PathView path) {
+    return !codec.file_key(path) || !is_valid_utf8(path.text());
+  };
   traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_include_versions = true;
   traits_.late_apply_bound_ms = kLateApplyMs;
@@ -303,15 +309,20 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
   ListingBuilder entries(codec_);
   bool exists = path.is_root();
   std::vector<std::string> prefixes;
+  bool is_too_large = false;
   const Result<void> listed = bucket_.list(ctx, *key, true, [&](ListingPage&& page) {
     for (const ListedObject& object : page.objects) {
       exists = true;
       if (object.key != *key) entries.add_file(std::string_view(object.key).substr(key->size()), object);
     }
     std::ranges::move(page.prefixes, std::back_inserter(prefixes));
-    return true;
+    // A hierarchical store needs one more request per subdirectory, below.
+    const size_t weight = bucket_.is_known_hierarchical() ? kEntriesPerProbe : 1;
+    is_too_large = entries.get().size() + prefixes.size() * weight > ctx.max_listing_entries;
+    return !is_too_large;
   });
   if (!listed) return std::unexpected(listed.error());
+  if (is_too_large) return fail_at(ErrorCode::too_large, path);
   // Some stores keep listing a directory after its last key was deleted (hierarchy.h).
   if (bucket_.is_known_hierarchical()) {
     const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefixes);

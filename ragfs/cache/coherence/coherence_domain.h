@@ -21,6 +21,7 @@
 #include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
+#include "ragfs/cache/path_hints.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/read_executor.h"
 
@@ -50,6 +51,7 @@ class CoherenceDomain {
   FillCoordinator& fills() { return fills_; }
   CacheReader& reader() { return reader_; }
   CacheWriter& writer() { return writer_; }
+  PathHints& path_hints() { return path_hints_; }
   ReadExecutor& read_executor() { return read_executor_; }
   // nullptr unless prefetching or warm-up on start is enabled.
   PrefetchExecutor* prefetch_executor() { return prefetch_executor_.get(); }
@@ -70,6 +72,7 @@ class CoherenceDomain {
   FillCoordinator fills_;
   InvalidationWorker worker_;
   CacheWriter writer_;
+  PathHints path_hints_;
   ReadExecutor read_executor_;
   std::unique_ptr<PrefetchExecutor> prefetch_executor_;
   std::atomic<bool> in_child_{false};

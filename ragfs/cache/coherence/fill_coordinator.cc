@@ -60,6 +60,7 @@ struct FillCoordinator::FlightTicket {
   DirectRead direct_read;
   std::optional<Result<T>> result;  // present: do not read the backend
   int64_t began_ns = 0;
+  bool aliased = false;  // of a listing, once it is known
 };
 
 FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
@@ -82,7 +83,7 @@ ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) co
 template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
                                                         const MountPath& target, ObjectKind kind,
-                                                        InflightTable<T>& flights) {
+                                                        InflightTable<T>& flights, int64_t max_flight_age_ns) {
   const ReadStart start = begin_fill(target.at, ctx.deadline);
   FlightTicket<T> ticket{.fill = start};
   if (mount.root_moved()) ticket.fill.reset();  // the mount's root was renamed or removed, so its keys are wrong
@@ -94,7 +95,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   };
   if (ticket.fill && !ctx.bypass_cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target.at, kind), target.at.backend->identity_hash, target.at.path.text()};
-    auto entry = flights.enter(key, start.stamp, start.time_ns, mount.max_flight_age_ns(target.path), is_valid);
+    const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
+    auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);
     if (entry.role == InflightTable<T>::Role::leader) {
       ticket.lead.emplace(*std::move(entry.lead));
       ticket.began_ns = start.time_ns;
@@ -110,7 +112,11 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
-      const bool leader_interrupted = !result && result.error().code == ErrorCode::cancelled;
+      // The leader was interrupted, or had a lower Context::max_listing_entries.
+      const bool wants_all = kind == ObjectKind::listing && ctx.max_listing_entries == UINT32_MAX;
+      const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
+                                                  (wants_all && result.error().code == ErrorCode::too_large));
+      ticket.aliased = entry.flight->aliased();
       if (!mount.root_moved() && !may_be_older && !depends_on_root && !leader_interrupted) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
@@ -154,6 +160,15 @@ Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& m
 Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const MountPath& target) {
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_);
   return load_listing(ctx, mount, target, ticket);
+}
+
+Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const MountPath& target,
+                                                     PathView descendant) {
+  FlightTicket<SharedListing> ticket =
+      admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mount.max_flight_age_ns(descendant));
+  Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
+  if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
+  return listing;
 }
 
 Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const MountPath& target,
@@ -212,6 +227,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   } else {
     listing = std::unexpected(std::move(entries.error()));
   }
+  ticket.aliased = aliased;
   if (ticket.lead) publish_to_followers(*ticket.lead, listing, aliased);
   if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing);
   return listing;

@@ -70,6 +70,10 @@ class FillCoordinator {
   // Errors: timeout, the backend's.
   Result<FileContent> read_file(const Context& ctx, MountState& mount, const MountPath& target);
   Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const MountPath& target);
+  // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
+  // Errors: as read_dir(); not_supported if the listing is aliased.
+  Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const MountPath& target,
+                                      PathView descendant);
   // Like read_file() or read_dir(), for a caller that does not need the data.
   Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const MountPath& target, ObjectKind kind);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
@@ -100,7 +104,7 @@ class FillCoordinator {
   // the ticket permits a read, as a leader or directly, or holds a timeout.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountState& mount, const MountPath& target, ObjectKind kind,
-                        InflightTable<T>& flights);
+                        InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX);
   // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
   Result<FileContent> load_file(const Context& ctx, MountState& mount, const MountPath& target,

@@ -1,0 +1,203 @@
+#include "ragfs/cache/ancestor_listings.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/coordination/rules.h"
+
+namespace ragfs {
+namespace {
+
+constexpr uint32_t kMaxFetchedEntries = 1'000;  // one page of an S3 listing
+constexpr size_t kMaxAncestors = 8;             // searched for one path
+// Listing this many entries costs about as much as one stat.
+constexpr size_t kRemoteEntriesPerMiss = 250;
+constexpr size_t kLocalEntriesPerMiss = 16;
+// The misses in a directory until it is fetched again.
+constexpr uint32_t kMissesAfterFailure = 100;
+constexpr uint32_t kMissesIfUncacheable = 10'000;
+
+CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
+
+bool says_absent(const CachedStat& answer) { return answer && !answer->has_value(); }
+
+// The child of `dir` that is `path` or contains it.
+PathView child_toward(PathView dir, PathView path) {
+  return PathView::from_normal(path.text().substr(0, path.prefix_bytes(dir.depth() + 1)));
+}
+
+}  // namespace
+
+AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints)
+    : mount_(mount),
+      reader_(reader),
+      fills_(fills),
+      hints_(hints),
+      traits_(mount.backend().traits()),
+      is_remote_(traits_.recursive_listing || traits_.late_apply_bound_ms > 0) {}
+
+// --- Cached listings ---
+
+CachedStat AncestorListings::judge(PathView path, PathView child, std::optional<FileInfo> entry) const {
+  // A listing describes a symlink itself, whereas stat() follows it.
+  if (entry && entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
+  if (entry && child == path) return CachedStat(std::in_place, *std::move(entry));
+  if (entry && entry->is_dir()) return std::nullopt;
+  // `child` is missing or is a file. A path below a file is not_found too.
+  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  return cached_not_found(path);
+}
+
+CachedStat AncestorListings::stat_from_parent(PathView path, const CacheHit& parent_listing) const {
+  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload);
+  if (!view) return std::nullopt;
+  CachedStat answer = judge(path, path, view->find(path.name()));
+  if (says_absent(answer) && !mount_.trusts_absence(path, parent_listing.envelope.info.filled_at_ns)) answer.reset();
+  return answer;
+}
+
+std::optional<CacheHit> AncestorListings::usable(std::optional<CacheHit> listing) const {
+  if (listing && (mount_.root_moved() || mount_.is_due_for_revalidation(listing->envelope.info.filled_at_ns))) {
+    listing.reset();
+  }
+  return listing;
+}
+
+template <typename Find>
+AncestorListings::Search AncestorListings::search(PathView path, const Find& find_listing) const {
+  PathView child = path;
+  for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
+    const PathView dir = child.parent();
+    if (!mount_.serves(dir)) break;
+    const std::optional<CacheHit> listing = usable(find_listing(dir));
+    if (!listing) continue;
+    const std::optional<ListingView> view = ListingView::parse(listing->envelope.payload);
+    if (!view) break;
+    CachedStat answer = judge(path, child, view->find(child.name()));
+    if (says_absent(answer) && !mount_.trusts_absence(path, listing->envelope.info.filled_at_ns)) {
+      return {std::nullopt, dir};
+    }
+    // If the parent's listing cannot answer, no other one can.
+    return {std::move(answer), child == path ? path : path.parent()};
+  }
+  return {std::nullopt, path.parent()};
+}
+
+AncestorListings::Search AncestorListings::search_memory(PathView path) const {
+  return search(path, [&](PathView dir) { return reader_.try_lookup(MountPath(mount_, dir).at, ObjectKind::listing); });
+}
+
+CachedStat AncestorListings::try_stat(PathView path) const { return search_memory(path).answer; }
+
+bool AncestorListings::try_not_found(const MountPath& target) const {
+  return (is_remote_ || hints_.get(target.at.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
+}
+
+CachedStat AncestorListings::find(const Context& ctx, const MountPath& target) {
+  if (!target.at.make_current(ctx.deadline)) return std::nullopt;
+  const bool was_absent = hints_.get(target.at.absence_id()) >= kAbsent;
+  const auto find_listing = [&](PathView dir) {
+    const MountPath ancestor(mount_, dir);
+    // Each lookup may be a round trip to the provider, and most paths have a parent.
+    if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor.at, ObjectKind::listing);
+    ancestor.at.make_current_like(target.at);
+    return reader_.lookup(ancestor.at, ObjectKind::listing, ctx.deadline).hit;
+  };
+  return remember(target, search(target.path, find_listing).answer);
+}
+
+CachedStat AncestorListings::remember(const MountPath& target, CachedStat answer) {
+  const uint64_t key = target.at.absence_id();
+  if (answer) hints_.set(key, answer->has_value() ? kNothing : std::max<uint32_t>(hints_.get(key), kAbsent));
+  return answer;
+}
+
+// --- Fetching ---
+
+CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) {
+  const PathView path = target.path;
+  if (path.is_root() || !target.at.make_current(ctx.deadline)) return std::nullopt;
+  Search found = search_memory(path);
+  if (found.answer || found.to_fetch == path) return remember(target, std::move(found.answer));
+  if (!is_remote_ && hints_.get(target.at.absence_id()) == kNothing) {
+    hints_.set(target.at.absence_id(), kMissed);
+    return std::nullopt;
+  }
+  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  // Start above the ancestors that were missing last time. The hint is restored if they still are.
+  PathView dir = found.to_fetch;
+  PathView above = dir;
+  for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above); ++i, above = above.parent()) {
+    if (hints_.get(history_key(above)) != kAbsentAncestor) continue;
+    hints_.set(history_key(above), kNothing);
+    dir = above.parent();
+  }
+  return remember(target, fetch_upward(ctx, path, dir));
+}
+
+CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
+  CachedStat answer;
+  for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir); dir = dir.parent()) {
+    const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
+    if (!listing) {
+      if (!is_absence(listing.error().code) || dir.is_root()) return answer;
+      answer = cached_not_found(path);  // the search goes on only for the sake of later calls
+      continue;
+    }
+    const PathView child = child_toward(dir, path);
+    const auto entry = std::ranges::find(**listing, child.name(), &FileInfo::name);
+    CachedStat listed = judge(path, child, entry == (*listing)->end() ? std::nullopt : std::optional(*entry));
+    if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
+    return listed ? listed : answer;
+  }
+  // No cacheable ancestor is near enough, so repeating the search would not help.
+  hints_.set(~history_key(path.parent()), kMissesIfUncacheable);
+  return answer;
+}
+
+Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
+  const MountPath target(mount_, dir);
+  const uint64_t key = ~target.at.absence_id();
+  if (const uint32_t misses_left = hints_.get(key); misses_left > 0) {
+    hints_.set(key, misses_left - 1);
+    return fail_at(ErrorCode::would_block, dir);
+  }
+  // The listing could not be stored while a mutation is running.
+  if (target.at.check_entry(ObjectKind::listing, target.at.view().now()) == Freshness::open_intent) {
+    return fail_at(ErrorCode::would_block, dir);
+  }
+  Context bounded = ctx;
+  bounded.max_listing_entries = kMaxFetchedEntries;
+  Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, target, path);
+  if (listing) {
+    const size_t entries = (*listing)->size();
+    const size_t cost = entries / (is_remote_ ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
+    // A backend need not honor the bound.
+    hints_.set(key, static_cast<uint32_t>(cost) + (entries > kMaxFetchedEntries ? kMissesIfUncacheable : 0));
+  } else if (const ErrorCode code = listing.error().code; !is_absence(code)) {
+    const bool is_lasting =
+        code == ErrorCode::too_large || code == ErrorCode::not_supported || code == ErrorCode::permission_denied;
+    hints_.set(key, is_lasting ? kMissesIfUncacheable : kMissesAfterFailure);
+  }
+  return listing;
+}
+
+// --- Reads and listings ---
+
+bool AncestorListings::is_absent(const Context& ctx, const MountPath& target) {
+  if (hints_.get(target.at.absence_id()) < kAbsent) {
+    return is_remote_ && target.at.make_current(ctx.deadline) && says_absent(remember(target, try_stat(target.path)));
+  }
+  CachedStat answer = find(ctx, target);
+  if (!answer) answer = fetch(ctx, target);
+  return says_absent(answer);
+}
+
+void AncestorListings::on_not_found(const Context& ctx, const MountPath& target) {
+  if (hints_.get(target.at.absence_id()) >= kAbsent) return;  // is_absent() has tried
+  hints_.set(target.at.absence_id(), kAbsent);
+  if (is_remote_) (void)fetch(ctx, target);
+}
+
+}  // namespace ragfs

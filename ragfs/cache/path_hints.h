@@ -1,0 +1,29 @@
+// PathHints: a fixed-size table of small numbers by the hash of a path. AncestorListings keeps its heuristics in it.
+//
+// A key may replace another one at any time, and concurrent updates may be lost. Results must not depend on a hint.
+// Thread-safety: all methods may be called from any thread; lock-free.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstdint>
+
+namespace ragfs {
+
+class PathHints {
+ public:
+  // `key` must be a well-mixed hash. Returns 0 for an unknown key.
+  uint32_t get(uint64_t key) const noexcept {
+    const uint64_t slot = slots_[key % kSlots].load(std::memory_order_relaxed);
+    return slot >> 32 == key >> 32 ? static_cast<uint32_t>(slot) : 0;
+  }
+  void set(uint64_t key, uint32_t value) noexcept {
+    if (get(key) != value) slots_[key % kSlots].store(key >> 32 << 32 | value, std::memory_order_relaxed);
+  }
+
+ private:
+  static constexpr size_t kSlots = size_t{1} << 15;    // 256 KiB
+  std::array<std::atomic<uint64_t>, kSlots> slots_{};  // {high half of the key : 32 | value : 32}
+};
+
+}  // namespace ragfs
