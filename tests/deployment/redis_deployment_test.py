@@ -87,7 +87,7 @@ def test_the_cache_works_through_a_proxy(tmp_path, redis, password):
         batch = {"path": "/local/d", "content": "two", "abstract": "three"}
         assert http.json("POST", "/api/v1/context", batch)[0] == 200
         assert get(http, "d/.abstract.md") == b"three" and is_hit(http, "d/.abstract.md")
-        assert counters(http)["breaker_opened"] == counters(http)["delete_failed"] == counters(http)["unknown_put"] == 0
+        assert counters(http)["breaker_opened"] == counters(http)["delete_failed"] == 0
 
 
 def test_a_restart_behind_a_proxy_serves_nothing_stale(tmp_path, redis):
@@ -140,7 +140,7 @@ def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, se
     assert not errors(results) and results[12] == 3 * MIB and results[14] == 4 * MIB
     stats = results[-1]["counters"]
     assert (stats["fill_failed"], stats["set_failed"], stats["file_hit"]) == (13, 1, 2), stats
-    assert stats["breaker_opened"] == stats["unknown_put"] == stats["new_epoch"] == 0
+    assert stats["breaker_opened"] == stats["new_epoch"] == 0
 
 
 def test_a_value_cannot_evict_the_whole_cache(redis):

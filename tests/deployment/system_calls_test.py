@@ -71,12 +71,12 @@ def test_the_symlink_tests_of_localfs_pass_without_openat2(error):
     assert "[       OK ] CaseA13LocalEscapes" in output
 
 
-def test_a_process_without_statx_sees_the_writer_lock():
+def test_a_process_without_statx_is_seen_as_a_writer():
     with server(cache="{provider: embedded}") as http:
         assert http.request("PUT", "/api/v1/files?path=/local/f", b"one")[0] == 200
         second = ragfs("-c", http.config, "write", "/local/f", "two", restrictions=["statx=EPERM"])
-        assert second.returncode != 0 and str(http.process.pid) in second.stderr, second.stderr
-        assert read_files(http.data) == {"f": "one"}
+        assert second.returncode == 0, second.stderr
+        assert http.request("GET", "/api/v1/files?path=/local/f")[2] == b"two"
 
 
 def test_missing_file_locks_are_reported(tmp_path):

@@ -154,7 +154,6 @@ def test_redis(redis):
     with WatchedServer(["/local"], cache=redis_cache(redis)) as server:
         expect_outage(server, "provider", "redis", redis.kill, redis.start, mount="/local",
                       cause=f"127.0.0.1:{redis.port}|circuit breaker", hint="Redis is running")
-        assert wait_until(lambda: server.logged("action=new_epoch")), "the restart has ended the epoch"
 
 
 @pytest.mark.integration
@@ -209,24 +208,15 @@ def test_strict_mode_is_not_ready_without_its_provider(redis):
         assert wait_until(lambda: server.request("GET", "/ready")[0] == 200 and server.use("/local")), server.health()
 
 
-def test_moved_directory_and_held_writer_lock_are_degraded():
+def test_moved_directory_is_degraded_but_a_shared_one_is_not():
     with WatchedServer(["/local"]) as server, Server() as other:
         moved = server.data.rename(server.home / "moved")
-        server.post("mount", fstype="localfs", path="/held", config={"local_dir": str(other.data)})
-        assert wait_until(lambda: server.unwell() == {"/local": "degraded", "/held": "degraded"}), server.health()
-        assert server.use("/local") and not server.use("/held") and server.request("GET", "/ready")[0] == 200
+        server.post("mount", fstype="localfs", path="/shared", config={"local_dir": str(other.data)})
+        assert wait_until(lambda: server.unwell() == {"/local": "degraded"}), server.health()
+        assert server.use("/local") and server.use("/shared") and server.request("GET", "/ready")[0] == 200
         moved.rename(server.data)
-        assert wait_until(lambda: server.unwell() == {"/held": "degraded"}), server.health()
-
-
-def test_second_writer_is_logged(redis):
-    with WatchedServer(["/local"], cache=redis_cache(redis)) as server:
-        with Server(cache=redis_cache(redis)):  # the same namespace, but another directory
-            assert wait_until(lambda: server.logged("superseded by another writer")), server.stderr()
-            assert server.unwell() == {"redis": "degraded"}
-        server.post("cache/rejoin")
-        assert wait_until(lambda: "name=redis state=ok" in server.stderr().partition("superseded by")[2])
-        assert len(server.logged("superseded by another writer")) == 1 and wait_until(lambda: server.unwell() == {})
+        # Hits are revalidated until the watcher's next attempt, up to a minute later.
+        assert wait_until(lambda: "no longer at local_dir" not in str(server.health())), server.health()
 
 
 @pytest.mark.integration

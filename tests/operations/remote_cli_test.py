@@ -130,7 +130,6 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
             assert reply(*cache, "warm")["read"] >= 1
             assert is_hit("acme") and read(server, "/local/acme/f") == command
 
-        assert reply(*cache, "rejoin")["message"] == "the cache is in use"
         elsewhere = ragfs("--root", server.home / "disk", "cache", "stats")
         assert elsewhere.returncode == NO_PROCESS and f"(ragfs serve) serves {server.data}" in elsewhere.stderr
         assert server.stop() == 0 and list(registry().iterdir()) == []
@@ -282,7 +281,7 @@ def test_server_option_needs_a_token_with_the_scope():
         assert reply("cache", "verify", **remote("admin"))["objects"] == 1
         assert ragfs("cache", "purge", "--account", "acme", **remote("metrics")).returncode == PERMISSION
         assert reply("cache", "purge", "--account", "acme", **remote("admin")) == {"erased": 1}
-        for command in ("off", "on", "flush", "new-epoch", "rejoin", "warm", "invalidate /local"):
+        for command in ("off", "on", "flush", "new-epoch", "warm", "invalidate /local"):
             reply("cache", *command.split(), **remote("admin"))
         for command in ("stats", "doctor"):
             assert ragfs(command, **remote("read")).returncode == PERMISSION

@@ -10,7 +10,7 @@ from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
 from openviking_environment import Environment
 from openviking_server import TIMEOUT_S, Api, Server, s3_storage
 from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
-from workers import EMBEDDED
+from workers import EMBEDDED, NO_CACHE
 
 pytestmark = pytest.mark.full
 
@@ -151,12 +151,12 @@ def check_log(server: Server, announcements: list[str], after_kill: bool = False
 @pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_server_life_cycle(backend, cache, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
-    mode = "provider=embedded consistency=single-writer" if cache == "cached" else "provider=none consistency=uncached"
+    mode = "provider=embedded consistency=host" if cache == "cached" else "provider=none consistency=uncached"
     announcement = f"mount=/local backend={backend} {mode}"
     environment = Environment(tmp_path / "venv")
     environment.install()
     with FakeModels() as models, Server(environment, tmp_path / "server", {**models.settings(), "storage": storage},
-                                        ragfs_config=EMBEDDED if cache == "cached" else "") as server:
+                                        ragfs_config=EMBEDDED if cache == "cached" else NO_CACHE) as server:
         server.start()
         server.wait_for_queues()
         original = import_with_slow_model(server, models)
