@@ -45,5 +45,6 @@ def test_adapter_patches_only_a_known_version_on_request():
     assert start("1") == (True, ["inline_hits=on openviking=0.5.2"])
     assert start("") == (False, [])
     for (patched, messages), text in [(start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
-                                      (start("1", config=NO_CACHE), "without a cache"), (start("yes"), "must be 0 or 1")]:
+                                      (start("1", config=NO_CACHE), "without a cache"),
+                                      (start("yes"), "must be 0 or 1")]:
         assert not patched and text in messages[0]

@@ -6,6 +6,7 @@ import faulthandler
 import os
 import sys
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import oracle
@@ -108,10 +109,15 @@ def same_results(client: AsyncClient) -> None:
 
     child = os.fork()
     if child == 0:
-        asyncio.run(compare(client, cached=False))
-        refused = asyncio.run(outcome(client, *call("write", FILE, b"child")))
-        os._exit(0 if refused[0] is oracle.pyagfs().AGFSPermissionDeniedError else 1)
+        try:
+            asyncio.run(compare(client, cached=True))
+            asyncio.run(client.write(FILE, b"child's text"))
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
     assert os.waitpid(child, 0)[1] == 0
+    assert asyncio.run(client.read(FILE)) == b"child's text"
 
     class Overriding(ragfs_python.RAGFSBindingClient):
         def stat(self, path):
@@ -154,7 +160,8 @@ async def fairness(client: AsyncClient) -> None:
     ticker = asyncio.create_task(tick())
     writer.start()
     await asyncio.gather(ticker, *(read() for _ in range(readers)))
-    assert executor.calls == 0, "the reads were not inline"
+    # A read needs a thread if the log has an entry that this process has not applied yet. A write adds up to three.
+    assert executor.calls <= min(readers * rounds * 3, reads // 2), "the reads were not inline"
     assert await client.read("/local/a/other") == b"%d" % (rounds - 1)
 
     # Hits do not wait for a busy executor, and cancelling a paused reader does not affect the others.

@@ -28,7 +28,8 @@ def redis_config(redis) -> str:
 
 
 def compare(work: Path, config: str = "") -> None:
-    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config, RAGFS_CACHE="on" if config else "off"))
+    switch = "on" if config else "off"
+    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config, RAGFS_CACHE=switch))
     expected = rows_of("oracle_calls.json")
     assert len(actual) == len(expected)
     allowed = rows_of("upstream_bugs.json") + rows_of("allowed.json")
