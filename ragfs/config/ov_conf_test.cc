@@ -88,7 +88,7 @@ TEST(OvConf, ReducesLargeValuesAsThePythonModuleDoes) {
 TEST(OvConf, EmptyObjectUsesOpenVikingDefaults) {
   const auto config = parse_config("{}", "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
-  EXPECT_FALSE(config->cache.enabled);
+  EXPECT_EQ(config->cache.provider, "embedded");
   EXPECT_EQ(config->mounts[0].local_dir, (std::filesystem::current_path() / "data/viking").string());
 }
 
@@ -159,14 +159,14 @@ TEST(OvConf, LockProviderIsUsed) {
   ASSERT_TRUE(redis) << redis.error().message;
   EXPECT_EQ(redis->pathlock.service_name, "s");
   EXPECT_EQ(redis->cache.redis.db, 3);
-  EXPECT_FALSE(redis->cache.enabled);
+  EXPECT_EQ(redis->cache.provider, "embedded");
   EXPECT_NE(ov_conf_error("{" + locks + "}").find("requires cache.provider"), std::string::npos);
 }
 
-TEST(OvConf, IgnoresParamsWhileCacheIsOff) {
+TEST(OvConf, IgnoresParamsUnlessFilesUseTheProvider) {
   const auto config = parse_config(R"({"cache": {"provider": "dynamic", "params": {"library": "/x.so"}}})", "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
-  EXPECT_FALSE(config->cache.enabled);
+  EXPECT_EQ(config->cache.provider, "embedded");
 }
 
 TEST(OvConf, TranslatesRootKeyFile) {

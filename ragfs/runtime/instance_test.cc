@@ -211,7 +211,7 @@ TEST_F(InstanceTest, UnreachableProviderFailsOnlyInStrictMode) {
   }
   ASSERT_TRUE(instance().fs().remove(ctx_, P("/f")));
   EXPECT_EQ(read("/f"), "<not_found>");
-  EXPECT_EQ(instance().cache_report().hits, 0U);
+  EXPECT_EQ(instance().cache_report().hits, 3U) << "the near cache needs no provider";
 }
 
 TEST_F(InstanceTest, CacheCommandsFailWithoutACache) {
