@@ -163,7 +163,7 @@ class Link:
                         self._changed.wait()
                     if is_http_request := data.startswith(HTTP_METHODS):
                         method, path, _ = data.split(b" ", 2)
-                        self.requests["epoch" if path.endswith(b"/.ragfs-epoch") else method.decode()] += 1
+                        self.requests["epoch" if path.endswith(b"/.ragfs-s3-epoch") else method.decode()] += 1
                 if is_http_request and self._delay_s:
                     time.sleep(self._delay_s)
                 target.sendall(data)

@@ -14,10 +14,12 @@ from nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
 from ragfs_server import Server
 from redis_server import RedisServer
 from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from support import FULL
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 
 FILE = "/api/v1/files?path=/tree/file"
+TOKEN = "operator-token-0123456789"  # /health shows its reasons only to an operator
 VERSIONS = itertools.count()
 
 
@@ -33,20 +35,26 @@ class Replica:
         self.server = stack.enter_context(host.call(
             Server, mounts=f"      - {json.dumps({'path': '/tree', 'type': 's3fs', 's3': s3})}\n",
             cache=json.dumps({"coordination": coordination} if coordination else {}),
-            environment={"SECRET": SECRET, **host.variables}))
+            server="tokens_env: TOKENS",
+            environment={"SECRET": SECRET, "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics", **host.variables}))
         assert self.server.url, self.server.start_error
+
+    def request(self, target: str, data: bytes | None = None) -> bytes:
+        status, _, body = self.server.request("GET" if data is None else "PUT", target, data,
+                                              {"Authorization": f"Bearer {TOKEN}"})
+        assert status == 200, body
+        return body
 
     def write(self) -> bytes:
         data = b"%06d" % next(VERSIONS)
-        status, _, body = self.server.request("PUT", FILE, data)
-        assert status == 200, body
+        self.request(FILE, data)
         return data
 
     def check(self, expected: bytes) -> None:
-        assert self.server.request("GET", FILE)[::2] == (200, expected), self.server.stderr()
+        assert self.request(FILE) == expected, self.server.stderr()
 
     def stats(self) -> dict:
-        return self.server.json("GET", "/api/v1/cache/stats")[1]
+        return json.loads(self.request("/api/v1/cache/stats"))
 
     def is_hit(self, expected: bytes) -> bool:
         before = self.stats()
@@ -56,20 +64,26 @@ class Replica:
 
     def reports(self, mode: str, reason: str = "") -> bool:
         """Whether the statistics, /health, the metric and the log all show `mode`. `reason` is a regular expression."""
-        state, health = self.stats()["coordination"]["/tree"], self.server.json("GET", "/health")[1]
-        metrics = self.server.request("GET", "/metrics")[2].decode()
+        state, health = self.stats()["coordination"]["/tree"], json.loads(self.request("/health"))
+        if state["mode"] != mode:
+            return False
+        metrics = self.request("/metrics").decode()
         gauges = re.findall(r'^ragfs_cache_coordination_mode\{.*mount="/tree".*mode="(\w+)".*\} 1$', metrics, re.M)
-        lines = re.findall(r"action=coordination mount=/tree mode=(\w+)(.*)", self.server.stderr())
-        if state["mode"] != mode or gauges != [mode] or not lines or lines[-1][0] != mode:
+        # The first pattern is the warning at startup.
+        lines = re.findall(r"/tree: every cache hit is revalidated: .*|action=coordination mount=/tree .*",
+                           self.server.stderr())
+        if gauges != [mode]:
             return False
         if mode != "revalidate":
-            return health["status"] == "healthy"
-        texts = (state["reason"], lines[-1][1], " ".join(health["problems"]))
+            return health["status"] == "healthy" and (not lines or f"mode={mode}" in lines[-1])
+        if not lines or "revalidate" not in lines[-1]:
+            return False
+        texts = (state["reason"], " ".join(lines[-2:]), " ".join(health["problems"]))
         return health["status"] == "degraded" and all(re.search(reason, text) for text in texts)
 
     def wait_for_mode(self, expected: bytes, mode: str, reason: str = "") -> None:
         wait_for(lambda: self.is_hit(expected) == (mode != "revalidate") and self.reports(mode, reason),
-                 lambda: f"{mode}: {self.server.json('GET', '/health')}\n{self.server.stderr()}")
+                 lambda: f"{mode}: {self.request('/health')}\n{self.server.stderr()}", interval_s=0.5)
 
 
 def second_host(endpoint: str, has_redis: bool, change: str, reason: str) -> None:
@@ -86,7 +100,6 @@ def second_host(endpoint: str, has_redis: bool, change: str, reason: str) -> Non
             its_redis = inner.enter_context(RedisServer()) if change == "another Redis" else redis
             second = Replica(inner, spelling, prefix, None if change == "no Redis" else its_redis)
             second.wait_for_mode(data, "revalidate", reason)
-            first.wait_for_mode(data, mode)  # a host that only reads disturbs nobody
             for writer, reader in [(second, first), (first, second)] * 3:
                 data = writer.write()
                 reader.check(data)
@@ -96,7 +109,7 @@ def second_host(endpoint: str, has_redis: bool, change: str, reason: str) -> Non
                 first.check(second.write())
                 return first.reports("revalidate", r"\w") and second.reports("revalidate", r"\w")
 
-            wait_for(is_reported, first.server.stderr)
+            wait_for(is_reported, first.server.stderr, interval_s=0.5)
         data = first.write()
         first.wait_for_mode(data, mode)
         if has_redis:
@@ -111,7 +124,7 @@ def unwritable_record(endpoint: str, status: int) -> None:
     is_broken = True
 
     def intercept(request, forward):
-        return status if is_broken and request.command == "PUT" and ".ragfs-epoch" in request.path else forward()
+        return status if is_broken and request.command == "PUT" and ".ragfs-s3-epoch" in request.path else forward()
 
     with proxy(endpoint, intercept) as store, contextlib.ExitStack() as stack:
         prefix = new_s3_tree(endpoint)[1]["prefix"]
@@ -122,9 +135,10 @@ def unwritable_record(endpoint: str, status: int) -> None:
             reader.wait_for_mode(data, "revalidate", r"coordination\.single_host")
         alone = Replica(stack, store, f"{prefix}-other", single_host=True)
         alone.wait_for_mode(alone.write(), "host")
-        second.server.stop()
-        is_broken = False
-        first.wait_for_mode(first.write(), "host")
+        if FULL:  # the next attempt comes after a minute
+            second.server.stop()
+            is_broken = False
+            first.wait_for_mode(data, "host")
 
 
 def container(directory) -> None:

@@ -29,11 +29,11 @@ WINDOW_READS = 500
 UNLOCKED = {"pathlock": {"provider": "memory"}}
 
 
-def wait_for(condition, describe, timeout_s: float = TIMEOUT_S) -> None:
+def wait_for(condition, describe, timeout_s: float = TIMEOUT_S, interval_s: float = 0.1) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < deadline, f"waited {timeout_s} s: {describe()}"
-        time.sleep(0.05)
+        time.sleep(interval_s)
 
 
 def concurrently(scenarios: dict, jobs: int | None = None) -> dict:
@@ -189,7 +189,7 @@ class Run:
     def advance(self, writers: list[Node] | None = None, readers=(), seconds: float = 0) -> None:
         """Lets the workload run for `seconds`, and until the nodes have made progress. By default, all must write."""
         goals = [(node, name, self._progress(node)[name] + count)
-                 for name, count, nodes in (("writes", 4, self.nodes if writers is None else writers),
+                 for name, count, nodes in (("writes", 3, self.nodes if writers is None else writers),
                                             ("reads", 100, readers or writers or self.nodes)) for node in nodes]
         time.sleep(seconds)
         for node, name, goal in goals:

@@ -20,7 +20,7 @@ DIRECTORIES = SHARED + [f"own/{slot}" for slot in range(MAX_NODES)]
 FILES = [f"{directory}/{name}" for directory in DIRECTORIES for name in NAMES]
 BATCH = 25
 READS_PER_WRITE = 100
-MAX_WRITE_PAUSE_S = 0.2
+MAX_WRITE_PAUSE_S = 0.5
 
 
 def files_of(directory: int) -> range:
@@ -86,7 +86,9 @@ class Workload:
             self.reads += BATCH
             if self.reads % READS_PER_WRITE == 0:
                 self.write_due.set()
-            time.sleep(min(time.monotonic() - started, 0.2))  # leaves CPU time for the servers
+            # Hits may use half of a CPU. Slow reads load the servers too, so they get longer pauses.
+            elapsed_s = time.monotonic() - started
+            time.sleep(elapsed_s if elapsed_s < 0.02 else min(3 * elapsed_s, 0.3))
 
     def _observe(self, call, path: str):
         """Returns the result or None, and the start and end of the call."""
