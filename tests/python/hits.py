@@ -28,18 +28,14 @@ client.cache_invalidate("/local")
 assert client.read("/local/f") == b"external"
 assert [type(item) for item in client.read_many(["/local/f", "/local/none"])][0] is bytes
 
-# A forked child reads without the cache. It must not write, because its parent's cache would not see the change.
+# A forked child has a cache of its own, and its parent sees its writes.
 child = os.fork()
 if child == 0:
     ok = client.read("/local/f") == b"external"
-    try:
-        client.write("/local/f", b"child")
-        ok = False
-    except oracle.pyagfs().AGFSPermissionDeniedError:
-        pass
+    client.write("/local/f", b"child")
     sys.exit(0 if ok else 1)
 assert os.waitpid(child, 0)[1] == 0
-assert client.read("/local/f") == b"external"
+assert client.read("/local/f") == b"child"
 
 client.close()
 client.write("/local/f", b"three")

@@ -33,7 +33,7 @@ def hits(client, path: str, size: int) -> int:
 
 redis = {"provider": "redis", "params": {"endpoints": [sys.argv[2]], "command_timeout_ms": 5000}}
 cachefs = {"backend": "cache", "max_file_size_bytes": 1000, "bypass_prefixes": ["/local/tmp"]}
-assert not client_of("off", redis, {"backend": "local"}).cache_stats()["configured"]
+assert client_of("default", redis, {"backend": "local"}).cache_stats()["provider"] == "embedded"
 assert not client_of("given", redis, cachefs, cache={"enabled": False}).cache_stats()["configured"]
 
 client = client_of("t", redis, cachefs)

@@ -136,9 +136,9 @@ def test_ov_conf_reports_unused_keys(tmp_path):
         (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"agfs": agfs}}))
         return ragfs("config", "check", tmp_path / "ov.conf")
 
-    result = check(timeout=10, backups=None)
+    result = check(timeout=10, backups=None, cachefs={"max_file_size_bytes": 5})
     assert result.returncode == 0 and "has no effect" not in result.stderr
-    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}, {"cachefs": {"max_file_size_bytes": 5}}):
+    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}):
         result = check(**agfs)
         assert (result.returncode, result.stderr.count("has no effect")) == (0, 1), result.stderr
     assert check(backups={"items": []}).returncode == CONFIG
@@ -166,7 +166,7 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
         assert "must not be empty" in ragfs("-c", config(tmp_path), *arguments).stderr
 
 
-def test_cache_commands_fail_while_an_unreachable_process_holds_the_cache(tmp_path, redis):
+def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_path, redis):
     (tmp_path / "data").mkdir()
     file = config(tmp_path, f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",
                   "type: localfs, local_dir: data")
@@ -178,9 +178,7 @@ def test_cache_commands_fail_while_an_unreachable_process_holds_the_cache(tmp_pa
         assert holder.stdout.readline()
         for command in commands:
             result = ragfs("-c", file, "cache", *command)
-            assert result.returncode != 0 and "if another process owns it" in result.stderr, command
-    for command in commands:
-        assert ragfs("-c", file, "cache", *command).returncode == 0, command
+            assert result.returncode == 0, (command, result.stderr)
 
 
 def test_script_fails_if_an_earlier_command_failed(tmp_path):
@@ -306,4 +304,4 @@ def test_ragfs_config_overrides_only_the_keys_it_sets():
             "    print(c.cache_stats()['hits'] - before)")
     assert python(code, ragfs_config=EMBEDDED).stdout.split() == ["0", "1"]
     result = python(code, ragfs_config="log: {level: error}\n")
-    assert (result.stdout.split(), result.stderr) == (["0", "0"], "")
+    assert (result.stdout.split(), result.stderr) == (["0", "1"], "")
