@@ -188,30 +188,35 @@ class Run:
 
     def advance(self, writers: list[Node] | None = None, readers=(), seconds: float = 0) -> None:
         """Lets the workload run for `seconds`, and until the nodes have made progress. By default, all must write."""
-        goals = [(node, name, self._progress(node)[name] + count)
-                 for name, count, nodes in (("writes", 3, self.nodes if writers is None else writers),
-                                            ("reads", 100, readers or writers or self.nodes)) for node in nodes]
+        writers = writers or self.nodes
+        goals = [(node, "writes", self._progress(node)["writes"] + 4) for node in writers]
+        goals += [(node, "reads", self._progress(node)["reads"] + 100) for node in readers or writers]
+        for node in writers:
+            node.call("workload.set_hurried", True)
         time.sleep(seconds)
         for node, name, goal in goals:
             wait_for(lambda: self._progress(node)[name] >= goal, lambda: f"no {name} in process {node.pid}")
+        for node in writers:
+            node.call("workload.set_hurried", False)
 
     def wait_until_cached(self, mode: str) -> None:
-        """Waits until each node is in `mode` and most of its latest reads are hits, while all nodes write."""
-        for node in self.nodes:
-            window = self._counts(node)
+        """Waits until each node has had a window of reads in `mode` that were mostly hits. Mutations continue."""
+        windows = {node: self._counts(node) for node in self.nodes}
 
-            def has_hits() -> bool:
-                nonlocal window
+        def check_windows() -> bool:
+            for node, start in list(windows.items()):
                 now = self._counts(node)
+                reads = now["reads"] - start["reads"]
                 if node.coordination()["mode"] != mode:
-                    window = now
-                if now["reads"] - window["reads"] < WINDOW_READS:
-                    return False
-                earlier, window = window, now
-                return now["hits"] - earlier["hits"] >= MIN_HIT_RATIO * (now["reads"] - earlier["reads"])
+                    windows[node] = now
+                elif reads >= WINDOW_READS:
+                    windows[node] = now
+                    if now["hits"] - start["hits"] >= MIN_HIT_RATIO * reads:
+                        del windows[node]
+            return not windows
 
-            wait_for(has_hits, lambda: f"process {node.pid} has too few hits in mode {mode}: {node.coordination()}")
-        self.advance()
+        wait_for(check_windows, lambda: f"too few hits in mode {mode}: "
+                 f"{[(self._counts(node), node.coordination()) for node in windows]}", interval_s=0.25)
 
     def totals(self) -> Counter:
         """The reads, writes and hits of all nodes."""

@@ -20,7 +20,7 @@ DIRECTORIES = SHARED + [f"own/{slot}" for slot in range(MAX_NODES)]
 FILES = [f"{directory}/{name}" for directory in DIRECTORIES for name in NAMES]
 BATCH = 25
 READS_PER_WRITE = 100
-MAX_WRITE_PAUSE_S = 0.5
+WRITE_INTERVAL_S = 0.1
 
 
 def files_of(directory: int) -> range:
@@ -43,7 +43,7 @@ class Workload:
         self.history = os.open(history, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self.values = itertools.count(os.getpid() << 32)
         self.reads, self.writes, self.errors = 0, 0, []
-        self.is_running = self.is_writing = True
+        self.is_running, self.is_writing, self.is_hurried = True, True, False
         self.write_due, self.writing = threading.Event(), threading.Lock()
         self.threads = [threading.Thread(target=loop, daemon=True) for loop in (self._read_loop, self._write_loop)]
 
@@ -68,6 +68,10 @@ class Workload:
         self.is_writing = is_writing
         with self.writing:  # waits for the current mutation
             pass
+
+    def set_hurried(self, is_hurried: bool) -> None:
+        """Mutations normally follow the number of reads. In a hurry, they also follow the clock."""
+        self.is_hurried = is_hurried
 
     def progress(self) -> dict:
         return {"reads": self.reads, "writes": self.writes, "errors": self.errors[:10]}
@@ -122,7 +126,8 @@ class Workload:
         mutations = ((self._write, shared), (self._write, own), (self._rename_onto, own), (self._remove, own),
                      (self._replace_directory, own))
         while self.is_running:
-            self.write_due.wait(MAX_WRITE_PAUSE_S)
+            if not self.write_due.wait(WRITE_INTERVAL_S) and not self.is_hurried:
+                continue
             self.write_due.clear()
             mutate, files = rng.choices(mutations, (50, 32, 10, 6, 2))[0]
             with self.writing:
