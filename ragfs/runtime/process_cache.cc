@@ -202,6 +202,7 @@ Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& 
     saved_hot_keys_ = std::move(saved);
   }
   domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), *std::move(near));
+  if (!caches_) domain_->writer().stop();  // otherwise every delete would fail, and close() would wait for its retries
   return {};
 }
 

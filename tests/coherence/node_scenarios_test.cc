@@ -65,7 +65,7 @@ class RemoteEpochStore final : public EpochStore {
   bool has_epoch_record() const override { return true; }
   Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
     if (links_.reaches_record) return record_;
-    stress::idle_until(Deadline::in_ms(1'200));  // a lease ends meanwhile, before the node learns of the failure
+    stress::idle_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
     return fail(ErrorCode::timeout, "the record is unreachable");
   }
   Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline /*deadline*/) override {

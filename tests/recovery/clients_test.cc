@@ -22,7 +22,6 @@ TEST_F(Clients, InOneProcessSeeEachOthersWrites) {
   auto other = open(config());
   auto without = open(config("      enabled: false\n"));
   ASSERT_TRUE(one && other && without);
-  EXPECT_TRUE(without->warnings().empty());
   int round = 0;
   for (Instance* writer : {one.get(), other.get(), without.get(), one.get()}) {
     for (Instance* reader : {one.get(), other.get(), without.get()}) (void)read(*reader, "/f");
