@@ -86,7 +86,7 @@ def test_missing_file_locks_are_reported(tmp_path):
     config = config_file(tmp_path, mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
                          cache={"provider": "embedded"})
     assert succeeds("-c", config, "shell", stdin="write /f new\ncat /g\n", **options) == "new"
-    assert "cannot lock" in succeeds("-c", config, "doctor", **options)
+    assert "every cache hit is revalidated" in succeeds("-c", config, "doctor", **options)
     results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}]], **options)
     assert "set pathlock.provider to memory" in results[0]["message"]
 
