@@ -148,9 +148,11 @@ TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
 }
 
 TEST_F(S3Mounts, MetricsCountRequests) {
+  start(mount("/s3", config.prefix), "      provider: embedded\n");  // creates the epoch record
+  instance_.reset();
   start(mount("/s3", config.prefix) + "      - {path: /memory, type: memfs}\n", "      provider: embedded\n");
-  proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest&) {
-    return first->exchange(false) ? ProxyAction::status(503) : ProxyAction();
+  proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
+    return request.method == "PUT" && first->exchange(false) ? ProxyAction::status(503) : ProxyAction();
   });
   write("/s3/f.md", "twelve bytes");
   EXPECT_EQ(kind(instance_->fs().copy(ctx, P("/s3/f.md"), P("/s3/g.md"))), "ok");
