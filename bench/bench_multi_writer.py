@@ -105,6 +105,8 @@ def count_stale_reads(s3_port: int, redis: RedisServer, seconds: float) -> dict:
             nodes = start_nodes(stack, new_s3_tree(f"http://127.0.0.1:{link.port}"), NODES, True,
                                 options={**UNLOCKED, "cache": cache}, **module)
             run = Run(nodes, seed=1)
+            for node in nodes:
+                node.call("workload.set_hurried", True)
             time.sleep(seconds)
             calls = {(index, event.start_ns): event.kind for index, event, _ in run.stop()}  # one ls has many events
             stale = Counter(calls.values())
