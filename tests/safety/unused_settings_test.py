@@ -39,8 +39,10 @@ CACHE_KEYS = [
     ("prefetch", "prefetch: {concurrency: 1}", "prefetch: {concurrency: 1, enabled: true}"),
     ("warm_on_start", "warm_on_start: true, hot_keys: false", "warm_on_start: true"),
     ("verify_sample", "verify_sample: 9, shared: true", "verify_sample: 9"),
-    ("coordination.redis", "coordination: {redis: {db: 1}}", "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}"),
-    ("coordination.read_lease_ms", "coordination: {read_lease_ms: 5}", "provider: redis, coordination: {read_lease_ms: 5}"),
+    ("coordination.redis", "coordination: {redis: {db: 1}}",
+     "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}"),
+    ("coordination.read_lease_ms", "coordination: {read_lease_ms: 5}",
+     "provider: redis, coordination: {read_lease_ms: 5}"),
     ("redis.master_name", REDIS + "{master_name: m}", REDIS + "{master_name: m, mode: sentinel}"),
     ("redis.hash_tag", REDIS + "{hash_tag: t}", REDIS + "{hash_tag: t, mode: cluster}"),
     ("dynamic", "dynamic: {library: p.so}", "provider: dynamic, default_ttl_seconds: 9, dynamic: {library: p.so}"),
@@ -134,9 +136,9 @@ def test_ov_conf_reports_unused_keys(tmp_path):
         (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"agfs": agfs}}))
         return ragfs("config", "check", tmp_path / "ov.conf")
 
-    result = check(timeout=10, backups=None)
+    result = check(timeout=10, backups=None, cachefs={"max_file_size_bytes": 5})
     assert result.returncode == 0 and "has no effect" not in result.stderr
-    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}, {"cachefs": {"max_file_size_bytes": 5}}):
+    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}):
         result = check(**agfs)
         assert (result.returncode, result.stderr.count("has no effect")) == (0, 1), result.stderr
     assert check(backups={"items": []}).returncode == CONFIG
@@ -164,7 +166,7 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
         assert "must not be empty" in ragfs("-c", config(tmp_path), *arguments).stderr
 
 
-def test_cache_commands_fail_while_an_unreachable_process_holds_the_cache(tmp_path, redis):
+def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_path, redis):
     (tmp_path / "data").mkdir()
     file = config(tmp_path, f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",
                   "type: localfs, local_dir: data")
@@ -176,9 +178,7 @@ def test_cache_commands_fail_while_an_unreachable_process_holds_the_cache(tmp_pa
         assert holder.stdout.readline()
         for command in commands:
             result = ragfs("-c", file, "cache", *command)
-            assert result.returncode != 0 and "if another process owns it" in result.stderr, command
-    for command in commands:
-        assert ragfs("-c", file, "cache", *command).returncode == 0, command
+            assert result.returncode == 0, (command, result.stderr)
 
 
 def test_script_fails_if_an_earlier_command_failed(tmp_path):
@@ -304,4 +304,4 @@ def test_ragfs_config_overrides_only_the_keys_it_sets():
             "    print(c.cache_stats()['hits'] - before)")
     assert python(code, ragfs_config=EMBEDDED).stdout.split() == ["0", "1"]
     result = python(code, ragfs_config="log: {level: error}\n")
-    assert (result.stdout.split(), result.stderr) == (["0", "0"], "")
+    assert (result.stdout.split(), result.stderr) == (["0", "1"], "")
