@@ -56,8 +56,8 @@ class Api:
         assert status == 200 and json.loads(text)["status"] == "ok", f"{method} {path}: {status} {text[:2000]!r}"
         return json.loads(text).get("result")
 
-    def start_import(self, files: dict[str, str], uri: str) -> str:
-        """Uploads the files as a ZIP archive and starts to import them as `uri`. Returns the ID of the task."""
+    def upload(self, files: dict[str, str]) -> str:
+        """Uploads the files as a ZIP archive. Returns the ID of the temporary file."""
         archive = io.BytesIO()
         with zipfile.ZipFile(archive, "w") as packed:
             for name, text in files.items():
@@ -65,7 +65,11 @@ class Api:
         form = (b'--boundary\r\nContent-Disposition: form-data; name="file"; filename="files.zip"\r\n\r\n'
                 + archive.getvalue() + b"\r\n--boundary--\r\n")
         upload = self.call("POST", "resources/temp_upload", form, content_type="multipart/form-data; boundary=boundary")
-        return self.call("POST", "resources", {"temp_file_id": upload["temp_file_id"], "to": uri})["task_id"]
+        return upload["temp_file_id"]
+
+    def start_import(self, files: dict[str, str], uri: str) -> str:
+        """Uploads the files and starts to import them as `uri`. Returns the ID of the task."""
+        return self.call("POST", "resources", {"temp_file_id": self.upload(files), "to": uri})["task_id"]
 
     def wait_for_task(self, task_id: str) -> dict:
         """Waits for a background task, which must succeed. Returns its result."""
@@ -98,6 +102,7 @@ class Server(Api):
         super().__init__(self._resources.enter_context(reserved_port()))
         self.environment, self.folder = environment, folder
         self.process = None
+        self.launcher = []  # a Python script that runs the server's program, with its arguments
         self._log = folder / "server.log"
         self._variables = {**environment.variables(home=folder), **variables}
         folder.mkdir(parents=True)
@@ -120,7 +125,8 @@ class Server(Api):
     def start(self, *arguments: str) -> None:
         """Returns when the server is ready. Fails unless it has loaded exactly the environment's module."""
         (self.folder / "ov.conf").write_text(json.dumps(self.settings, indent=2))
-        command = [self.environment.python, self.environment.server_program, "--config", "ov.conf", *arguments]
+        command = [self.environment.python, *self.launcher, self.environment.server_program, "--config", "ov.conf",
+                   *arguments]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(command, env=self._variables, cwd=self.folder, stdin=subprocess.DEVNULL,
                                             stdout=log, stderr=log, start_new_session=True)

@@ -1,0 +1,187 @@
+#!/usr/bin/env python3
+# Whole requests to openviking-server with our module and with upstream's, on a local disk and on delayed S3.
+"""Compares whole requests to openviking-server with our module and with upstream's. bench/RESULTS.md has the method."""
+
+import argparse
+import json
+import os
+import signal
+import statistics
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
+sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream")]
+
+import paired  # noqa: E402
+from delayed_s3 import LATENCY_MS  # noqa: E402
+from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
+from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
+
+# Each ratio is the time of the first server divided by the time of the second in the same round.
+RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "inline": ("upstream", "inline"),
+          "vs_redis": ("redis", "ours"), "default": ("upstream_default", "ours_default"),
+          "over_floor": ("ours", "floor")}
+TARGETS = {"s3_warm_requests": "0", "s3_warm_over_floor": "<= 1.2", "s3_cold_ls_speedup": ">= 2",
+           "s3_import_speedup": ">= 2", "local_speedup": ">= 1.3", "worst_speedup": ">= 0.9",
+           "worst_control_error": "<= 0.05"}
+
+
+def progress(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+def limits(row: Row, backend: str, options) -> tuple[range, float]:
+    """The allowed numbers of rounds, and the seconds after which no optional round starts."""
+    if options.trace:
+        return range(1, 1), 0
+    cold_rounds = (30 if backend == "local" else 5) * (1 if options.quick else 3)  # each needs its own tree
+    least = (2 if row.name == "import" else 3) if options.quick else 7
+    return range(least, cold_rounds if row.kind == "cold" else 400), row.weight * (5 if options.quick else 40)
+
+
+def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
+    servers.each(row.prepare)
+    rounds, seconds = limits(row, backend, options)
+    samples = paired.measure(lambda name, number: row.request(servers.by_name[name], row.target(number)),
+                             {name: server.requests for name, server in servers.by_name.items()},
+                             warm=row.kind == "warm", rounds=rounds, seconds=seconds, control=RATIOS["control"])
+    result = {"kind": row.kind, "rounds": len(next(iter(samples.values())).rounds_s),
+              "median_ms": {name: round(times.median_ms(), 2) for name, times in samples.items()},
+              "ratios": {ratio: round(samples[second].speedup_over(samples[first]), 3)
+                         for ratio, (first, second) in RATIOS.items() if first in samples and second in samples}}
+    if backend == "s3":
+        result["requests"] = {name: times.requests_per_call(row.kind == "warm")
+                              for name, times in samples.items() if name != "floor"}
+    return result
+
+
+def print_trace(title: str, server: BenchServer, work) -> None:
+    """Prints the module's calls and the S3 requests during work(), in order. Omits the polling of queues."""
+    start_s = time.monotonic()
+    work()
+    end_s = time.monotonic()
+    lines = (server.folder / "calls").read_text().split("\n")[:-1]
+    calls = [(at_s, f"{text} ({took_s * 1000:.1f} ms)") for at_s, took_s, text in map(json.loads, lines)
+             if start_s <= at_s <= end_s and "/queue/" not in text]
+    requests = [(request.time_s, f"    S3 {request.kind} {request.text}") for request in server.requests
+                if start_s <= request.time_s <= end_s]
+    print(f"== {title}: {len(calls)} calls, {len(requests)} S3 requests, {(end_s - start_s) * 1000:.0f} ms")
+    for at_s, text in sorted(calls + requests):
+        print(f"{(at_s - start_s) * 1000:7.1f} {text}")
+
+
+def trace_row(row: Row, backend: str, servers: Servers) -> None:
+    """A warm row is traced twice. Its first request reads a tree that the server has not seen."""
+    if row.kind == "write":
+        servers.each(row.prepare)
+    for name, server in servers.by_name.items():
+        for state in ("first", "repeated") if row.kind == "warm" else ("first",):
+            print_trace(f"{backend} {row.name} {name} {state}", server, lambda: row.request(server, f"{row.name}0"))
+
+
+def run_backend(backend: str, rows: list[Row], options) -> dict:
+    names = [name for name in options.servers if backend in VARIANTS[name].backends]
+    trees = [WARM_TREE] + [f"{row.name}{number}" for row in rows for number in range(limits(row, backend, options)[0].stop)
+                           if row.kind == "cold" or (options.trace and row.kind == "warm")]
+    results = {}
+    progress(f"{backend}: starting {', '.join(names)}")
+    with tempfile.TemporaryDirectory() as work, Servers(Path(work), backend, names, trees) as servers:
+        if options.trace:
+            servers.each(lambda server: server.command("trace", "calls"))
+        if any(row.name.startswith("session") for row in rows):
+            servers.each(create_sessions)
+        for row in rows:
+            progress(f"{backend}: {row.name}")
+            if options.trace:
+                trace_row(row, backend, servers)
+            else:
+                results[row.name] = measure_row(row, backend, servers, options)
+    return results
+
+
+def print_table(title: str, rows: dict[str, dict]) -> None:
+    widths = {column: max(len(column), *(len(str(cells[column])) for cells in rows.values())) + 2
+              for column in next(iter(rows.values()))}
+    print(f"\n{title}\n{'':20}" + "".join(column.rjust(width) for column, width in widths.items()))
+    for name, cells in rows.items():
+        print(f"{name:20}" + "".join(str(cells[column]).rjust(width) for column, width in widths.items()), flush=True)
+
+
+def print_backend(backend: str, results: dict) -> None:
+    print_table(f"{backend}: median milliseconds", {name: row["median_ms"] for name, row in results.items()})
+    print_table(f"{backend}: median ratios of paired times",
+                {name: {"rounds": row["rounds"], **row["ratios"]} for name, row in results.items()})
+    if backend == "s3":
+        print_table("s3: requests per call (data/expiry/epoch record/lock file)", {
+            name: {server: "/".join(f"{round(counts[kind], 1):g}" for kind in ("data", "expiry", "epoch", "lock"))
+                   for server, counts in row["requests"].items()} for name, row in results.items()})
+
+
+def summarize(results: dict) -> dict:
+    """Each value covers the rows that were run. It is None if there is no such row."""
+
+    def rows(backend: str = "", kind: str = "", name: str = "") -> list[dict]:
+        return [row for its_backend, table in results.items() for its_name, row in table.items()
+                if backend in ("", its_backend) and kind in ("", row["kind"]) and name in ("", its_name)]
+
+    def ratios(ratio: str, **selection) -> list[float]:
+        return [row["ratios"][ratio] for row in rows(**selection) if ratio in row["ratios"]]
+
+    def warm_requests(kind: str) -> list[float]:
+        return [row["requests"]["ours"][kind] for row in rows("s3", "warm") if "ours" in row["requests"]]
+
+    summary = {
+        "s3_warm_requests": (sum, warm_requests("data")),
+        **{f"s3_warm_{kind}_requests": (sum, warm_requests(kind)) for kind in ("expiry", "epoch", "lock")},
+        "s3_warm_over_floor": (max, ratios("over_floor", backend="s3", kind="warm")),
+        "s3_cold_ls_speedup": (min, ratios("speedup", backend="s3", name="cold_ls")),
+        "s3_import_speedup": (min, ratios("speedup", backend="s3", name="import")),
+        "local_speedup": (statistics.geometric_mean, ratios("inline", backend="local", kind="warm")),
+        "worst_speedup": (min, ratios("speedup") + ratios("inline")),
+        "worst_default_speedup": (min, ratios("default")),
+        "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")])}
+    return {key: round(combine(values), 3) if values else None for key, (combine, values) in summary.items()}
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(
+        prog="bench/run openviking", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
+        epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()))
+    parser.add_argument("--quick", action="store_true", help="finish in about six minutes, using fewer rounds")
+    for option, names in (("backends", ["local", "s3"]), ("rows", [row.name for row in ROWS]),
+                          ("servers", list(VARIANTS))):
+        parser.add_argument(f"--{option}", nargs="+", choices=names, default=names, metavar="NAME",
+                            help=f"only these of: {', '.join(names)}")
+    parser.add_argument("--trace", action="store_true",
+                        help="instead of measuring, print each row's calls of the module and its S3 requests")
+    options = parser.parse_args()
+    options.backends = [backend for backend in options.backends
+                        if any(backend in VARIANTS[name].backends for name in options.servers)]
+    if not options.backends:
+        parser.error("none of these servers runs on these backends")
+    return options
+
+
+def main() -> None:
+    options = parse_options()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+    rows, results = [row for row in ROWS if row.name in options.rows], {}
+    for backend in options.backends:
+        results[backend] = run_backend(backend, rows, options)
+        if not options.trace:
+            print_backend(backend, results[backend])
+    if options.trace:
+        return
+    summary = summarize(results)
+    print("\n" + "; ".join(f"{ratio} = {first} / {second}" for ratio, (first, second) in RATIOS.items()))
+    for key, value in summary.items():
+        print(f"{key:26}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
+    print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "rows": results}))
+
+
+if __name__ == "__main__":
+    main()

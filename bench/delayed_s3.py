@@ -1,0 +1,121 @@
+"""A MinIO bucket behind proxies that delay and record each request."""
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import threading
+import time
+import urllib.parse
+from dataclasses import dataclass
+from pathlib import Path
+
+from s3_test import KEY, SECRET, minio_process
+from support import BUILD, reserved_port, run
+
+LATENCY_MS = 15
+BUCKET = "tree"
+MARKER_SUFFIX = "__XLDIR__"  # MinIO stores the key "a/" in the directory "a__XLDIR__"
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
+               "AWS_EC2_METADATA_DISABLED": "true"}
+
+
+@dataclass(frozen=True)
+class Request:
+    time_s: float  # of time.monotonic()
+    kind: str  # "epoch", "lock" or "data"
+    text: str  # such as "LIST prefix/directory/"
+
+
+def describe(head: bytes, body: bytes) -> Request:
+    method, target = head.decode().split()[:2]
+    url = urllib.parse.urlsplit(target)
+    query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
+    key = urllib.parse.unquote(url.path).removeprefix(f"/{BUCKET}").removeprefix("/")
+    if "list-type" in query:
+        method, key = "LIST" if query.get("delimiter") else "LIST-RECURSIVE", query.get("prefix", "")
+    elif "delete" in query:
+        method, key = "DELETE", " ".join(re.findall("<Key>(.*?)</Key>", body.decode()))
+    elif b"\nx-amz-copy-source:" in head.lower():
+        method = "COPY"
+    is_lock = key and all(".ovlock" in name for name in key.split())
+    kind = "epoch" if key.endswith(".ragfs-s3-epoch") else "lock" if is_lock else "data"
+    return Request(time.monotonic(), kind, f"{method} {key}")
+
+
+class DelayingProxy:
+    """Serves one client on `endpoint`. `requests` may be read from any thread.
+
+    Unlike the proxies of the tests, it keeps connections open and uses no thread for each, so it adds little but the delay.
+    """
+
+    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop):
+        self.requests: list[Request] = []
+        self._server_port = server_port
+        self._relays = set()  # the event loop keeps only weak references to tasks
+        listening = asyncio.start_server(self._relay, "127.0.0.1", 0, backlog=1024)
+        self._listener = asyncio.run_coroutine_threadsafe(listening, loop).result()
+        self.endpoint = f"http://127.0.0.1:{self._listener.sockets[0].getsockname()[1]}"
+
+    async def _relay(self, from_client, to_client) -> None:
+        self._relays.add(asyncio.current_task())
+        from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
+        await asyncio.gather(self._pass_requests(from_client, to_server), self._pass_bytes(from_server, to_client))
+        self._relays.remove(asyncio.current_task())
+
+    async def _pass_requests(self, reader, writer) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
+            while True:
+                head = await reader.readuntil(b"\r\n\r\n")
+                length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
+                body = await reader.readexactly(int(length[1])) if length else b""
+                self.requests.append(describe(head, body))
+                await asyncio.sleep(LATENCY_MS / 1000)
+                writer.write(head + body)
+
+    @staticmethod
+    async def _pass_bytes(reader, writer) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(1 << 18):
+                writer.write(data)
+                await writer.drain()
+
+
+class DelayedBucket:
+    """Runs MinIO in the new directory `home` during a `with` block."""
+
+    def __init__(self, home: Path):
+        self._home = home
+        self._objects = home / "data" / BUCKET
+
+    def __enter__(self):
+        with contextlib.ExitStack() as stack:
+            self._port = stack.enter_context(reserved_port())
+            minio = minio_process(self._home, self._port)
+            minio.command.append("--quiet")
+            stack.enter_context(minio)
+            self._loop = asyncio.new_event_loop()
+            threading.Thread(target=self._loop.run_forever, daemon=True).start()
+            self._resources = stack.pop_all()
+        return self
+
+    def __exit__(self, *_error):
+        self._resources.close()
+
+    def proxy(self) -> DelayingProxy:
+        return DelayingProxy(self._port, self._loop)
+
+    def upload(self, folder: Path, directory: str) -> None:
+        """Stores a local folder as `directory`, without the delay. Each directory gets a marker, as in OpenViking."""
+        markers = [f"/{directory}/{path.relative_to(folder)}" for path in sorted(folder.rglob("*")) if path.is_dir()]
+        for command in (["mkdir", f"/{directory}", *markers], ["import", folder, f"/{directory}"]):
+            run([BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
+                env={**CREDENTIALS, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self._port}"})
+
+    def clone(self, directory: str, target: str) -> None:
+        """Copies an uploaded directory by linking MinIO's files. Uploading each copy would take minutes."""
+        shutil.copytree(self._objects / directory, self._objects / target, copy_function=os.link)
+        for path in (Path(target), *Path(target).parents[:-1]):
+            shutil.copytree(self._objects / f"{directory}{MARKER_SUFFIX}", self._objects / f"{path}{MARKER_SUFFIX}",
+                            dirs_exist_ok=True)

@@ -1,0 +1,59 @@
+"""Runs the unchanged openviking-server. On SIGUSR1, it executes the command in the file `command` and deletes the file.
+
+The commands are those that OpenViking's API lacks: "load" fills a memfs mount, and "trace" logs the module's calls.
+"""
+
+import json
+import runpy
+import signal
+import sys
+import time
+from pathlib import Path
+
+
+def load(client, folder: str, target: str) -> None:
+    for file in Path(folder).rglob("*.md"):
+        path = f"{target}/{file.relative_to(folder)}"
+        client.ensure_parent_dirs(path)
+        client.write(path, file.read_bytes())
+
+
+def trace(client, log_file: str) -> None:
+    """Writes a JSON line for each call: its start time, its duration in seconds, and a description."""
+    log = open(log_file, "w", buffering=1)  # stays open until the process ends
+
+    def traced(name: str, method):
+        def call(self, *args, **kwargs):
+            start_s, outcome = time.monotonic(), ""
+            try:
+                result = method(self, *args, **kwargs)
+                outcome = " -> miss" if result is None and name.startswith("_try") else ""
+                return result
+            except Exception as error:
+                outcome = f" -> {type(error).__name__}"
+                raise
+            finally:
+                context = kwargs.get("ctx") or {}
+                words = [str(word) for word in args if isinstance(word, str | list)]
+                words += [f"{key}={value}" for key, value in kwargs.items() if value and key != "ctx"]
+                words += [key for key in context if key != "account_id"]
+                text = f"{name} {' '.join(words)[:300]}{outcome}"
+                log.write(json.dumps([start_s, time.monotonic() - start_s, text]) + "\n")
+        return call
+
+    for name in dir(client):
+        if not name.startswith("__"):
+            setattr(type(client), name, traced(name, getattr(type(client), name)))
+
+
+def execute(*_signal) -> None:
+    from openviking.storage.viking_fs import get_viking_fs
+    name, *arguments = json.loads(Path("command").read_text())
+    {"load": load, "trace": trace}[name](get_viking_fs().agfs, *arguments)
+    Path("command").unlink()
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGUSR1, execute)
+    del sys.argv[0]
+    runpy.run_path(sys.argv[0], run_name="__main__")

@@ -1,0 +1,120 @@
+"""The configurations of openviking-server that `bench/run openviking` compares."""
+
+import contextlib
+import json
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from delayed_s3 import KEY, SECRET, DelayedBucket
+from fake_models import FakeModels
+from openviking_environment import Environment
+from openviking_rows import write_tree
+from openviking_server import Server, poll, s3_storage
+from redis_server import RedisServer
+
+RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
+NO_SYNC = "python:\n  durability: none\n"
+
+
+@dataclass(frozen=True)
+class Variant:
+    description: str
+    ours: bool = False
+    defaults: bool = False  # otherwise path locks are in memory, and writes are not synced
+    backends: tuple[str, ...] = ("local", "s3")
+
+
+VARIANTS = {
+    "upstream": Variant("upstream's module"),
+    "control": Variant("the same again"),
+    "ours": Variant("our module", ours=True),
+    "inline": Variant("our module with RAGFS_INLINE_HITS=1", ours=True, backends=("local",)),
+    "redis": Variant("upstream's module with its Redis cache and cached_traversal", backends=("s3",)),
+    "floor": Variant("our module on memfs", ours=True),
+    "upstream_default": Variant("upstream's module with default settings", defaults=True),
+    "ours_default": Variant("our module with default settings", ours=True, defaults=True),
+}
+
+
+class BenchServer(Server):
+    """A server under openviking_launcher.py. `requests` is the log of its S3 requests."""
+
+    def __init__(self, *arguments, **variables):
+        super().__init__(*arguments, **variables)
+        self.requests = []
+        self.launcher = [Path(__file__).with_name("openviking_launcher.py")]
+
+    def command(self, *words: str) -> None:
+        file = self.folder / "command"
+        file.write_text(json.dumps(words))
+        self.process.send_signal(signal.SIGUSR1)
+        poll(lambda: self._is_ready() and not file.exists(), f"the command {words[0]}")
+
+
+class Servers:
+    """One server for each of `names`, on one backend. Each starts with a copy of the resource under each name in `trees`.
+
+    They run during a `with` block. `work` is a directory to create.
+    """
+
+    def __init__(self, work: Path, backend: str, names: list[str], trees: list[str]):
+        self._work, self._backend, self._names, self._trees = work, backend, names, trees
+        self._template = work / "template"
+        self.by_name: dict[str, BenchServer] = {}
+
+    def __enter__(self):
+        with contextlib.ExitStack() as stack:
+            write_tree(self._template)
+            self._models = stack.enter_context(FakeModels())
+            self._environments = {ours: Environment(self._work / f"venv{ours:d}") for ours in (False, True)}
+            self._environments[True].install()
+            if self._backend == "s3":
+                self._bucket = stack.enter_context(DelayedBucket(self._work / "minio"))
+                self._bucket.upload(self._template, "template")
+                self._redis = stack.enter_context(RedisServer())
+            for name in self._names:
+                self.by_name[name] = stack.enter_context(self._create(name))
+            self.each(BenchServer.start)
+            if floor := self.by_name.get("floor"):
+                for tree in self._trees:
+                    shutil.copytree(self._template, floor.folder / "resources" / tree)
+                floor.command("load", str(floor.folder / "resources"), f"/local/{RESOURCES_PATH}")
+            self._resources = stack.pop_all()
+        return self
+
+    def __exit__(self, *error):
+        self._resources.__exit__(*error)
+
+    def each(self, work) -> None:
+        """Calls work(server) for all servers at once."""
+        with ThreadPoolExecutor(len(self.by_name)) as pool:
+            list(pool.map(work, self.by_name.values()))
+
+    def _create(self, name: str) -> BenchServer:
+        variant, settings, proxy = VARIANTS[name], self._models.settings(), None
+        agfs = {} if variant.defaults else {"pathlock": {"provider": "memory"}}
+        if name == "floor":
+            agfs["backend"] = "memory"
+        elif self._backend == "s3":
+            proxy = self._bucket.proxy()
+            agfs |= s3_storage(proxy.endpoint, KEY, SECRET, prefix=name)["agfs"]
+        if name == "redis":
+            # After one timeout, upstream no longer caches the path. The default of 20 ms is too short for a busy host.
+            parameters = {"endpoints": [self._redis.url], "command_timeout_ms": 1000}
+            settings["cache"] = {"provider": "redis", "params": parameters}
+            agfs["cachefs"] = {"backend": "cache", "traversal_mode": "cached_traversal"}
+        server = BenchServer(self._environments[variant.ours], self._work / name,
+                             {**settings, "storage": {"agfs": agfs}},
+                             NO_SYNC if variant.ours and not variant.defaults else "",
+                             **({"RAGFS_INLINE_HITS": "1"} if name == "inline" else {}))
+        if proxy:
+            server.requests = proxy.requests
+            for tree in self._trees:
+                self._bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
+        elif name != "floor":
+            for tree in self._trees:
+                shutil.copytree(self._template, server.folder / "workspace/viking" / RESOURCES_PATH / tree)
+        return server

@@ -1,0 +1,79 @@
+"""Times the same work on several servers in shuffled rounds, and compares the times of each round."""
+
+import math
+import random
+import statistics
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+TURN_S = 0.03  # a server repeats a warm request for this long in each round
+PRECISION = 0.02  # a row ends early when the standard error of its control is this small
+PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
+
+
+@dataclass
+class Samples:
+    """The results of one row on one server."""
+
+    rounds_s: list[float] = field(default_factory=list)  # the median latency in each round
+    requests: list[Counter] = field(default_factory=list)  # S3 requests by kind, for each call
+
+    def median_ms(self) -> float:
+        return statistics.median(self.rounds_s) * 1000
+
+    def speedup_over(self, other: "Samples") -> float:
+        return statistics.median(theirs / ours for theirs, ours in zip(other.rounds_s, self.rounds_s, strict=True))
+
+    def requests_per_call(self, warm: bool) -> dict[str, float]:
+        """A request caused by expiry looks like any other. It differs in that an immediate repetition does not need it.
+
+        In a warm row, "data" is therefore the count of the cheapest call, and "expiry" is the mean excess over that.
+        """
+        mean = {kind: statistics.fmean(call[kind] for call in self.requests) for kind in ("data", "epoch", "lock")}
+        data = min(call["data"] for call in self.requests) if warm else mean["data"]
+        return {kind: round(count, 2) for kind, count in {**mean, "data": data, "expiry": mean["data"] - data}.items()}
+
+
+def is_precise(first: Samples, second: Samples) -> bool:
+    """Estimates the standard error of the median ratio from the interquartile range, which ignores outliers."""
+    logs = [math.log(a / b) for a, b in zip(first.rounds_s, second.rounds_s, strict=True)]
+    if len(logs) < PRECISE_ROUNDS:
+        return False
+    low, _, high = statistics.quantiles(logs)
+    return 0.93 * (high - low) / math.sqrt(len(logs)) <= PRECISION
+
+
+def take_turn(call: Callable[[], object], requests: list, samples: Samples, warm: bool) -> None:
+    def timed() -> float:
+        first, start = len(requests), time.perf_counter()
+        call()
+        elapsed_s = time.perf_counter() - start
+        samples.requests.append(Counter(request.kind for request in requests[first:]))
+        return elapsed_s
+
+    if warm:
+        timed()  # renews the entries that have expired during the turns of the other servers
+    times_s = [timed()]
+    while warm and sum(times_s) < TURN_S:
+        times_s.append(timed())
+    samples.rounds_s.append(statistics.median(times_s))
+
+
+def measure(call: Callable[[str, int], object], requests: dict[str, list], *, warm: bool, rounds: range,
+            seconds: float, control: tuple[str, str]) -> dict[str, Samples]:
+    """Runs `call(server, round)` for each key of `requests`, whose value is the growing log of the server's S3 requests.
+
+    Makes from rounds.start to rounds.stop rounds. It ends after `seconds`, or when the ratio of the two identical servers
+    in `control` is known precisely. The value of that ratio does not affect the end.
+    """
+    samples = {name: Samples() for name in requests}
+    deadline = time.monotonic() + seconds
+    for number in range(rounds.stop):
+        precise = set(control) <= set(samples) and is_precise(*(samples[name] for name in control))
+        if number >= rounds.start and (precise or time.monotonic() > deadline):
+            break
+        for name in random.sample(list(samples), len(samples)):
+            take_turn(lambda: call(name, number), requests[name], samples[name], warm)
+    return samples
