@@ -16,10 +16,10 @@ ROOT = Path(__file__).resolve().parents[1]
 os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
 sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream")]
 
-import paired  # noqa: E402
 from delayed_s3 import LATENCY_MS  # noqa: E402
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
 from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
+from paired import in_parallel, measure, print_table  # noqa: E402
 
 # Each ratio is the time of the first server divided by the time of the second in the same round.
 RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "inline": ("upstream", "inline"),
@@ -31,25 +31,43 @@ TARGETS = {"s3_warm_requests": "0", "s3_warm_over_floor": "<= 1.2", "s3_cold_ls_
 
 
 def progress(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
+    print(f"{time.strftime('%T')} {text}", file=sys.stderr, flush=True)
 
 
-def limits(row: Row, backend: str, options) -> tuple[range, float]:
-    """The allowed numbers of rounds, and the seconds after which no optional round starts."""
+def cold_rounds(backend: str, options) -> int:
+    """Each needs its own tree."""
+    return (30 if backend == "local" else 7) * (1 if options.quick else 4)
+
+
+def tree_names(backend: str, rows: list[Row], options) -> list[str]:
     if options.trace:
-        return range(1, 1), 0
-    cold_rounds = (30 if backend == "local" else 5) * (1 if options.quick else 3)  # each needs its own tree
-    least = (2 if row.name == "import" else 3) if options.quick else 7
-    return range(least, cold_rounds if row.kind == "cold" else 400), row.weight * (5 if options.quick else 40)
+        return [f"{row.name}0" for row in rows if row.kind != "write"]
+    return [WARM_TREE] + [row.target(number) for row in rows if row.kind == "cold"
+                          for number in range(cold_rounds(backend, options))]
+
+
+def measure_group(row: Row, backend: str, group: dict[str, BenchServer], defaults: bool, options) -> dict:
+    """The servers with default settings get less time, because no target depends on them."""
+    in_parallel(row.prepare, group.values())
+    least = (1 if defaults else 2) if options.quick else (3 if defaults else 7)
+    seconds = row.weight * (4 if options.quick else 40) / (4 if defaults else 1)
+    return measure(lambda name, number: row.request(group[name], row.target(number)),
+                   {name: server.requests for name, server in group.items()}, warm=row.kind == "warm",
+                   rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 400),
+                   seconds=seconds, control=RATIOS["control"])
 
 
 def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
-    servers.each(row.prepare)
-    rounds, seconds = limits(row, backend, options)
-    samples = paired.measure(lambda name, number: row.request(servers.by_name[name], row.target(number)),
-                             {name: server.requests for name, server in servers.by_name.items()},
-                             warm=row.kind == "warm", rounds=rounds, seconds=seconds, control=RATIOS["control"])
-    result = {"kind": row.kind, "rounds": len(next(iter(samples.values())).rounds_s),
+    groups = {}
+    for name, server in servers.by_name.items():
+        groups.setdefault(VARIANTS[name].defaults, {})[name] = server
+    # With lock files on S3, a write waits for up to a minute and uses little CPU time, so the other group runs meanwhile.
+    apply = in_parallel if (backend, row.kind) == ("s3", "write") else map
+    samples, rounds = {}, {}
+    for defaults, measured in zip(groups, apply(lambda key: measure_group(row, backend, groups[key], key, options), groups)):
+        samples |= measured
+        rounds["default_rounds" if defaults else "rounds"] = len(next(iter(measured.values())).rounds_s)
+    result = {"kind": row.kind, "rounds": rounds,
               "median_ms": {name: round(times.median_ms(), 2) for name, times in samples.items()},
               "ratios": {ratio: round(samples[second].speedup_over(samples[first]), 3)
                          for ratio, (first, second) in RATIOS.items() if first in samples and second in samples}}
@@ -77,7 +95,7 @@ def print_trace(title: str, server: BenchServer, work) -> None:
 def trace_row(row: Row, backend: str, servers: Servers) -> None:
     """A warm row is traced twice. Its first request reads a tree that the server has not seen."""
     if row.kind == "write":
-        servers.each(row.prepare)
+        in_parallel(row.prepare, servers.by_name.values())
     for name, server in servers.by_name.items():
         for state in ("first", "repeated") if row.kind == "warm" else ("first",):
             print_trace(f"{backend} {row.name} {name} {state}", server, lambda: row.request(server, f"{row.name}0"))
@@ -85,15 +103,14 @@ def trace_row(row: Row, backend: str, servers: Servers) -> None:
 
 def run_backend(backend: str, rows: list[Row], options) -> dict:
     names = [name for name in options.servers if backend in VARIANTS[name].backends]
-    trees = [WARM_TREE] + [f"{row.name}{number}" for row in rows for number in range(limits(row, backend, options)[0].stop)
-                           if row.kind == "cold" or (options.trace and row.kind == "warm")]
+    trees = tree_names(backend, rows, options)
     results = {}
     progress(f"{backend}: starting {', '.join(names)}")
     with tempfile.TemporaryDirectory() as work, Servers(Path(work), backend, names, trees) as servers:
         if options.trace:
-            servers.each(lambda server: server.command("trace", "calls"))
+            in_parallel(lambda server: server.command("trace", "calls"), servers.by_name.values())
         if any(row.name.startswith("session") for row in rows):
-            servers.each(create_sessions)
+            in_parallel(create_sessions, servers.by_name.values())
         for row in rows:
             progress(f"{backend}: {row.name}")
             if options.trace:
@@ -103,18 +120,10 @@ def run_backend(backend: str, rows: list[Row], options) -> dict:
     return results
 
 
-def print_table(title: str, rows: dict[str, dict]) -> None:
-    widths = {column: max(len(column), *(len(str(cells[column])) for cells in rows.values())) + 2
-              for column in next(iter(rows.values()))}
-    print(f"\n{title}\n{'':20}" + "".join(column.rjust(width) for column, width in widths.items()))
-    for name, cells in rows.items():
-        print(f"{name:20}" + "".join(str(cells[column]).rjust(width) for column, width in widths.items()), flush=True)
-
-
 def print_backend(backend: str, results: dict) -> None:
     print_table(f"{backend}: median milliseconds", {name: row["median_ms"] for name, row in results.items()})
     print_table(f"{backend}: median ratios of paired times",
-                {name: {"rounds": row["rounds"], **row["ratios"]} for name, row in results.items()})
+                {name: {**row["rounds"], **row["ratios"]} for name, row in results.items()})
     if backend == "s3":
         print_table("s3: requests per call (data/expiry/epoch record/lock file)", {
             name: {server: "/".join(f"{round(counts[kind], 1):g}" for kind in ("data", "expiry", "epoch", "lock"))

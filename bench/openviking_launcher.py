@@ -42,7 +42,7 @@ def trace(client, log_file: str) -> None:
         return call
 
     for name in dir(client):
-        if not name.startswith("__"):
+        if not name.startswith("_") or name.startswith("_try"):
             setattr(type(client), name, traced(name, getattr(type(client), name)))
 
 

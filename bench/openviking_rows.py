@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from openviking_server import Api
+from paired import in_parallel
 
 RESOURCES = "viking://resources"
 WARM_TREE = "warm"
 DIRECTORIES, PAGES = 20, 3  # in a tree; in each of its directories
-SESSIONS, MESSAGES = 10, 4
-IMPORTED_DIRECTORIES, IMPORTED_PAGES = 2, 4
+SESSIONS, MESSAGES = 5, 2
+IMPORTED_DIRECTORIES, IMPORTED_PAGES = 2, 2
 ABSTRACT = "Notes on one topic."
 
 
@@ -74,8 +75,8 @@ def session_context(api: Api, _name: str) -> None:
 
 
 def create_sessions(api: Api) -> None:
-    for number in range(SESSIONS):
-        create_session(api, f"s{number}")
+    create_session(api, "s0")  # also creates the user's directories
+    in_parallel(lambda number: create_session(api, f"s{number}"), range(1, SESSIONS))
     for _ in range(MESSAGES):
         add_message(api, "s0")
 

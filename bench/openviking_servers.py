@@ -4,7 +4,6 @@ import contextlib
 import json
 import shutil
 import signal
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from fake_models import FakeModels
 from openviking_environment import Environment
 from openviking_rows import write_tree
 from openviking_server import Server, poll, s3_storage
+from paired import in_parallel
 from redis_server import RedisServer
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
@@ -77,7 +77,7 @@ class Servers:
                 self._redis = stack.enter_context(RedisServer())
             for name in self._names:
                 self.by_name[name] = stack.enter_context(self._create(name))
-            self.each(BenchServer.start)
+            in_parallel(BenchServer.start, self.by_name.values())
             if floor := self.by_name.get("floor"):
                 for tree in self._trees:
                     shutil.copytree(self._template, floor.folder / "resources" / tree)
@@ -87,11 +87,6 @@ class Servers:
 
     def __exit__(self, *error):
         self._resources.__exit__(*error)
-
-    def each(self, work) -> None:
-        """Calls work(server) for all servers at once."""
-        with ThreadPoolExecutor(len(self.by_name)) as pool:
-            list(pool.map(work, self.by_name.values()))
 
     def _create(self, name: str) -> BenchServer:
         variant, settings, proxy = VARIANTS[name], self._models.settings(), None

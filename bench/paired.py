@@ -5,7 +5,8 @@ import random
 import statistics
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 TURN_S = 0.03  # a server repeats a warm request for this long in each round
@@ -34,6 +35,15 @@ class Samples:
         mean = {kind: statistics.fmean(call[kind] for call in self.requests) for kind in ("data", "epoch", "lock")}
         data = min(call["data"] for call in self.requests) if warm else mean["data"]
         return {kind: round(count, 2) for kind, count in {**mean, "data": data, "expiry": mean["data"] - data}.items()}
+
+
+def in_parallel(work: Callable, items: Collection) -> list:
+    """Like map(), with one thread for each item. After an interrupt, it does not wait for them."""
+    pool = ThreadPoolExecutor(len(items))
+    try:
+        return list(pool.map(work, items))
+    finally:
+        pool.shutdown(wait=False)
 
 
 def is_precise(first: Samples, second: Samples) -> bool:
@@ -77,3 +87,11 @@ def measure(call: Callable[[str, int], object], requests: dict[str, list], *, wa
         for name in random.sample(list(samples), len(samples)):
             take_turn(lambda: call(name, number), requests[name], samples[name], warm)
     return samples
+
+
+def print_table(title: str, rows: dict[str, dict]) -> None:
+    widths = {column: max(len(column), *(len(str(cells[column])) for cells in rows.values())) + 2
+              for column in next(iter(rows.values()))}
+    print(f"\n{title}\n{'':22}" + "".join(column.rjust(width) for column, width in widths.items()))
+    for name, cells in rows.items():
+        print(f"{name:22}" + "".join(str(cells[column]).rjust(width) for column, width in widths.items()), flush=True)

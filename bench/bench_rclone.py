@@ -1,0 +1,111 @@
+#!/usr/bin/env python3
+# `ragfs serve` and `rclone serve http --vfs-cache-mode full` on the same delayed bucket, cold and warm.
+"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`. All other settings are the defaults."""
+
+import argparse
+import contextlib
+import http.client
+import json
+import os
+import random
+import re
+import signal
+import statistics
+import sys
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
+sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "python")]
+
+import paired  # noqa: E402
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket  # noqa: E402
+from s3_test import responds  # noqa: E402
+from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
+
+FILES = {**{f"f{number:02}.md": random.randbytes(4096) for number in range(20)}, "large.bin": random.randbytes(8 << 20)}
+CLIENTS = 16
+# Each row has a directory, which is numbered for a cold row, and a file. Without a file, it lists the directory.
+ROWS = {"cold_list": ("listed", ""), "cold_read_after_list": ("listed", "f07.md"), "cold_read": ("unlisted", "f07.md"),
+        "cold_read_8_mib": ("listed", "large.bin"),
+        "warm_list": ("warm", ""), "warm_read": ("warm", "f07.md"), "warm_read_8_mib": ("warm", "large.bin")}
+
+
+class FileServer:
+    """A running ragfs or rclone with its own proxy, which `stack` stops."""
+
+    def __init__(self, stack: contextlib.ExitStack, bucket: DelayedBucket, home: Path, is_ragfs: bool):
+        proxy, port = bucket.proxy(), stack.enter_context(reserved_port())
+        self.requests, self.url, self._is_ragfs = proxy.requests, f"http://127.0.0.1:{port}", is_ragfs
+        if is_ragfs:
+            command = [f"AWS_ENDPOINT_URL={proxy.endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/served",
+                       "serve", "--address", f"127.0.0.1:{port}"]
+        else:
+            command = ["rclone", "serve", "http", f":s3:{BUCKET}/served", "--vfs-cache-mode", "full", "--quiet",
+                       "--addr", f"127.0.0.1:{port}", "--s3-provider", "Minio", "--s3-env-auth",
+                       "--s3-endpoint", proxy.endpoint]
+        home.mkdir()
+        variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
+        stack.enter_context(ServerProcess(["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
+                                          lambda: responds(self.url + self.target("", "")), signal.SIGTERM))
+        self._connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)))
+
+    def target(self, directory: str, file: str) -> str:
+        path = f"/{directory}/{file}" if directory else "/"
+        return f"/api/v1/{'files' if file else 'directories'}?path={path}" if self._is_ragfs else path
+
+    def fetch(self, directory: str, file: str) -> None:
+        self._connection.request("GET", self.target(directory, file))
+        response = self._connection.getresponse()
+        body = response.read()
+        assert response.status == 200, (directory, file, response.status, body[:500])
+        assert body == FILES[file] if file else all(name.encode() in body for name in FILES), (directory, file)
+
+    def reads_per_second(self, seconds: int) -> float:
+        report = run(["wrk", "-t1", f"-c{CLIENTS}", f"-d{seconds}", self.url + self.target(*ROWS["warm_read"])])
+        assert "Non-2xx" not in report and "Socket errors" not in report, report
+        return float(re.search(r"Requests/sec: *([\d.]+)", report)[1])
+
+
+def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seconds: float) -> dict:
+    (directory, file), warm = ROWS[row], row.startswith("warm")
+    samples = paired.measure(lambda name, number: servers[name].fetch(f"{directory}{'' if warm else number}", file),
+                             {name: server.requests for name, server in servers.items()}, warm=warm,
+                             rounds=range(5, 200) if warm else range(cold_rounds, cold_rounds), seconds=seconds,
+                             control=("rclone", "control"))
+    return {**{f"{name}_ms": round(samples[name].median_ms(), 2) for name in ("rclone", "ragfs")},
+            "speedup": round(samples["ragfs"].speedup_over(samples["rclone"]), 2),
+            "control": round(samples["control"].speedup_over(samples["rclone"]), 2),
+            **{f"{name}_requests": samples[name].requests_per_call(warm)["data"] for name in ("rclone", "ragfs")}}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/run rclone", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="finish within a minute, using fewer rounds")
+    cold_rounds, seconds, load_seconds = (9, 3, 1) if parser.parse_args().quick else (31, 15, 5)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+    with contextlib.ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (work / "template").mkdir()
+        for name, data in FILES.items():
+            (work / "template" / name).write_bytes(data)
+        bucket = stack.enter_context(DelayedBucket(work / "minio"))
+        bucket.upload(work / "template", "template")
+        for directory in ["warm", *(f"{name}{n}" for name in ("listed", "unlisted") for n in range(cold_rounds))]:
+            bucket.clone("template", f"served/{directory}")
+        servers = {name: FileServer(stack, bucket, work / name, name == "ragfs")
+                   for name in ("ragfs", "rclone", "control")}
+        rows = {row: measure_row(row, servers, cold_rounds, seconds) for row in ROWS}
+        passes = [{name: servers[name].reads_per_second(load_seconds) for name in random.sample(["ragfs", "rclone"], 2)}
+                  for _ in range(3)]
+    rates = {name: round(statistics.median(rates[name] for rates in passes)) for name in ("rclone", "ragfs")}
+    paired.print_table(f"One client; S3 with {LATENCY_MS} ms. speedup = rclone / ragfs; control = rclone / rclone", rows)
+    print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
+    print(json.dumps({"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1],
+                      "cold_speedup": rows["cold_read"]["speedup"], "warm_speedup": rows["warm_read"]["speedup"],
+                      "warm_reads_per_second": rates, "s3_latency_ms": LATENCY_MS, "rows": rows}))
+
+
+if __name__ == "__main__":
+    main()
