@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # Whole requests to openviking-server with our module and with upstream's, on a local disk and on delayed S3.
-"""Compares whole requests to openviking-server with our module and with upstream's. bench/RESULTS.md has the method."""
+"""Compares whole requests to openviking-server with our module and with upstream's; see bench/RESULTS.md."""
 
 import argparse
 import json
@@ -53,7 +53,7 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], default
     seconds = row.weight * (4 if options.quick else 40) / (4 if defaults else 1)
     return measure(lambda name, number: row.request(group[name], row.target(number)),
                    {name: server.requests for name, server in group.items()}, warm=row.kind == "warm",
-                   rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 400),
+                   rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 2000),
                    seconds=seconds, control=RATIOS["control"])
 
 
@@ -61,10 +61,11 @@ def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
     groups = {}
     for name, server in servers.by_name.items():
         groups.setdefault(VARIANTS[name].defaults, {})[name] = server
-    # With lock files on S3, a write waits for up to a minute and uses little CPU time, so the other group runs meanwhile.
+    # With lock files on S3, a write is very slow but uses little CPU time, so the other group runs meanwhile.
     apply = in_parallel if (backend, row.kind) == ("s3", "write") else map
+    results = apply(lambda defaults: measure_group(row, backend, groups[defaults], defaults, options), groups)
     samples, rounds = {}, {}
-    for defaults, measured in zip(groups, apply(lambda key: measure_group(row, backend, groups[key], key, options), groups)):
+    for defaults, measured in zip(groups, results, strict=True):
         samples |= measured
         rounds["default_rounds" if defaults else "rounds"] = len(next(iter(measured.values())).rounds_s)
     result = {"kind": row.kind, "rounds": rounds,
@@ -189,6 +190,8 @@ def main() -> None:
     print("\n" + "; ".join(f"{ratio} = {first} / {second}" for ratio, (first, second) in RATIOS.items()))
     for key, value in summary.items():
         print(f"{key:26}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
+    if (summary["worst_control_error"] or 0) > 0.05:
+        print("Identical servers differ by more than 5 % in a row. Repeat it with --rows, idle and without --quick.")
     print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "rows": results}))
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # `ragfs serve` and `rclone serve http --vfs-cache-mode full` on the same delayed bucket, cold and warm.
-"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`. All other settings are the defaults."""
+"""Compares `ragfs serve` with `rclone serve http --vfs-cache-mode full`."""
 
 import argparse
 import contextlib
@@ -44,7 +44,8 @@ class FileServer:
         else:
             command = ["rclone", "serve", "http", f":s3:{BUCKET}/served", "--vfs-cache-mode", "full", "--quiet",
                        "--addr", f"127.0.0.1:{port}", "--s3-provider", "Minio", "--s3-env-auth",
-                       "--s3-endpoint", proxy.endpoint]
+                       "--s3-endpoint", proxy.endpoint,
+                       "--use-server-modtime"]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
         home.mkdir()
         variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
         stack.enter_context(ServerProcess(["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
@@ -72,7 +73,7 @@ def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seco
     (directory, file), warm = ROWS[row], row.startswith("warm")
     samples = paired.measure(lambda name, number: servers[name].fetch(f"{directory}{'' if warm else number}", file),
                              {name: server.requests for name, server in servers.items()}, warm=warm,
-                             rounds=range(5, 200) if warm else range(cold_rounds, cold_rounds), seconds=seconds,
+                             rounds=range(5, 2000) if warm else range(cold_rounds, cold_rounds), seconds=seconds,
                              control=("rclone", "control"))
     return {**{f"{name}_ms": round(samples[name].median_ms(), 2) for name in ("rclone", "ragfs")},
             "speedup": round(samples["ragfs"].speedup_over(samples["rclone"]), 2),
@@ -100,7 +101,8 @@ def main() -> None:
         passes = [{name: servers[name].reads_per_second(load_seconds) for name in random.sample(["ragfs", "rclone"], 2)}
                   for _ in range(3)]
     rates = {name: round(statistics.median(rates[name] for rates in passes)) for name in ("rclone", "ragfs")}
-    paired.print_table(f"One client; S3 with {LATENCY_MS} ms. speedup = rclone / ragfs; control = rclone / rclone", rows)
+    paired.print_table(f"One client, S3 with {LATENCY_MS} ms; speedup = rclone / ragfs, control = rclone / rclone",
+                       rows)
     print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
     print(json.dumps({"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1],
                       "cold_speedup": rows["cold_read"]["speedup"], "warm_speedup": rows["warm_read"]["speedup"],

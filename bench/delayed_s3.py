@@ -47,7 +47,7 @@ def describe(head: bytes, body: bytes) -> Request:
 class DelayingProxy:
     """Serves one client on `endpoint`. `requests` may be read from any thread.
 
-    Unlike the proxies of the tests, it keeps connections open and uses no thread for each, so it adds little but the delay.
+    It keeps connections open and needs no thread for each, so it adds little time besides the delay.
     """
 
     def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop):

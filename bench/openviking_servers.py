@@ -55,9 +55,9 @@ class BenchServer(Server):
 
 
 class Servers:
-    """One server for each of `names`, on one backend. Each starts with a copy of the resource under each name in `trees`.
+    """One server for each of `names`, on one backend. They run during a `with` block.
 
-    They run during a `with` block. `work` is a directory to create.
+    Each starts with a copy of the resource under each name in `trees`. `work` is an empty directory.
     """
 
     def __init__(self, work: Path, backend: str, names: list[str], trees: list[str]):

@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-TURN_S = 0.03  # a server repeats a warm request for this long in each round
 PRECISION = 0.02  # a row ends early when the standard error of its control is this small
 PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
 
@@ -18,7 +17,7 @@ PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
 class Samples:
     """The results of one row on one server."""
 
-    rounds_s: list[float] = field(default_factory=list)  # the median latency in each round
+    rounds_s: list[float] = field(default_factory=list)  # the latency in each round
     requests: list[Counter] = field(default_factory=list)  # S3 requests by kind, for each call
 
     def median_ms(self) -> float:
@@ -28,7 +27,7 @@ class Samples:
         return statistics.median(theirs / ours for theirs, ours in zip(other.rounds_s, self.rounds_s, strict=True))
 
     def requests_per_call(self, warm: bool) -> dict[str, float]:
-        """A request caused by expiry looks like any other. It differs in that an immediate repetition does not need it.
+        """A request caused by expiry looks like any other, but an immediate repetition does not need it.
 
         In a warm row, "data" is therefore the count of the cheapest call, and "expiry" is the mean excess over that.
         """
@@ -65,18 +64,15 @@ def take_turn(call: Callable[[], object], requests: list, samples: Samples, warm
 
     if warm:
         timed()  # renews the entries that have expired during the turns of the other servers
-    times_s = [timed()]
-    while warm and sum(times_s) < TURN_S:
-        times_s.append(timed())
-    samples.rounds_s.append(statistics.median(times_s))
+    samples.rounds_s.append(timed())
 
 
 def measure(call: Callable[[str, int], object], requests: dict[str, list], *, warm: bool, rounds: range,
             seconds: float, control: tuple[str, str]) -> dict[str, Samples]:
-    """Runs `call(server, round)` for each key of `requests`, whose value is the growing log of the server's S3 requests.
+    """Runs `call(server, round)` for each server. `requests` has the growing log of each server's S3 requests.
 
-    Makes from rounds.start to rounds.stop rounds. It ends after `seconds`, or when the ratio of the two identical servers
-    in `control` is known precisely. The value of that ratio does not affect the end.
+    Makes from rounds.start to rounds.stop rounds. It ends after `seconds`, or when the ratio of the two identical
+    servers in `control` is known precisely. The value of that ratio does not affect the end.
     """
     samples = {name: Samples() for name in requests}
     deadline = time.monotonic() + seconds
