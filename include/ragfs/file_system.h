@@ -151,6 +151,14 @@ struct WriteItem {
   std::string_view data;
 };
 
+// The contents of a file that may be too large for memory. Reading must be fast and repeatable, as from a local file,
+// because the path is locked meanwhile.
+struct DataSource {
+  uint64_t size = 0;  // bytes
+  // Returns exactly `size` bytes at `offset`. The range lies within the contents. Runs on the caller's thread.
+  std::function<Result<Bytes>(uint64_t offset, uint64_t size)> read;
+};
+
 // One copy of copy_many(). Borrows the paths.
 struct CopyItem {
   CopyItem(PathView source, PathView target) : from(source), to(target) {}
@@ -165,18 +173,21 @@ struct CopyItem {
 // is absolute in the file system that was called, and valid until the sink returns. Runs on the caller's thread.
 using UnreadableSink = std::function<void(PathView)>;
 
+struct TreeEntry {
+  std::string path;      // absolute in the file system that was called
+  std::string rel_path;  // relative to the root of the walk
+  FileInfo info;
+};
+
 struct TreeOptions {
   bool show_hidden = false;             // include hidden files; hidden directories are always included
   std::optional<uint64_t> node_limit;   // maximum number of entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
   UnreadableSink on_unreadable;         // if empty, an unreadable directory ends the walk with permission_denied
   size_t max_try_entries = SIZE_MAX;    // try_tree() gives up if the directories to walk have more entries in total
-};
-
-struct TreeEntry {
-  std::string path;      // absolute in the file system that was called
-  std::string rel_path;  // relative to the root of the walk
-  FileInfo info;
+  // If set, tree() passes each entry here instead of returning it, so that memory does not grow with the tree. Returns
+  // false to stop. Runs on the caller's thread.
+  std::function<bool(TreeEntry&&)> on_entry = {};
 };
 
 // An entry of try_tree(). The views are valid only until the sink returns.
@@ -200,19 +211,21 @@ struct DirectoryListing {
   std::vector<FileInfo> entries;  // as returned by read_dir()
 };
 
+struct GlobEntry {
+  std::string path;      // absolute in the file system that was called
+  std::string rel_path;  // relative to the root of the search
+  std::string name;
+  bool is_dir = false;
+};
+
 struct GlobOptions {
   bool show_hidden = false;
   std::optional<uint64_t> page_size;    // entries per page, at least 1; unset = one page with all entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
   std::string token;                    // GlobPage::next_token of the previous page; empty for the first
   UnreadableSink on_unreadable;         // as in TreeOptions; a page also reports the paths of earlier pages
-};
-
-struct GlobEntry {
-  std::string path;      // absolute in the file system that was called
-  std::string rel_path;  // relative to the root of the search
-  std::string name;
-  bool is_dir = false;
+  // As in TreeOptions. If it stops the search, GlobPage::next_token is empty.
+  std::function<bool(GlobEntry&&)> on_entry = {};
 };
 
 struct GlobPage {
@@ -274,6 +287,7 @@ struct FileSystemTraits {
   bool recursive_listing = false;
   bool listings_include_versions = false;  // listings set FileInfo::version_hash
   bool reads_whole = false;                // a range read costs as much as reading the whole file
+  bool streams_writes = false;             // write_from() does not hold the whole file in memory
   bool process_local = false;              // the data is private to this process and is lost when it exits
   // How long a mutation with an unknown outcome may still take effect after the call returned; 0 if it cannot.
   int64_t late_apply_bound_ms = 0;
@@ -318,6 +332,10 @@ class FileSystem {
   // nonzero offset).
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                     WriteFlag flag) = 0;
+  // A whole-file write() of the contents of `source`. If `source` fails, the file is unchanged. Without
+  // traits().streams_writes, all of `source` is read into memory first.
+  // Errors: those of write() and of `source`; invalid_operation (`flag` is none or append).
+  virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag);
   // Atomically replaces the contents if they equal `expected`. Returns false if they differ or the file is missing.
   // Errors: would_block (a concurrent compare-and-swap; retry), not_supported.
   virtual FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -415,6 +433,9 @@ Result<void> check_durability(const FileSystemTraits& traits, Durability wanted)
 
 // For backends that store no modes and always report `fixed`. Errors: not_supported if `mode` differs from it.
 Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uint32_t mode, uint32_t fixed);
+
+// Errors: invalid_operation unless `flag` writes a whole file.
+Result<void> check_whole_file(PathView path, WriteFlag flag);
 
 // Errors: invalid_operation if two items have the same path.
 Result<void> check_distinct(std::span<const WriteItem> items);

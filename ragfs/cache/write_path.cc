@@ -192,6 +192,11 @@ Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::str
   return write.run(std::span(&change, 1), [&] { return backend_.write(ctx, path, data, offset, flag); });
 }
 
+Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.write_from(ctx, path, source, flag); });
+}
+
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                  std::string_view replacement) {
   const MountPath target(mount_, path);

@@ -32,6 +32,7 @@ class WritePath {
   FlaggedResult<void> remove(const Context& ctx, PathView path);
   FlaggedResult<void> remove_all(const Context& ctx, PathView path);
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag);
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag);
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement);
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);

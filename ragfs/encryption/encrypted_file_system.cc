@@ -128,7 +128,8 @@ EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std:
       rule_(rule),
       traits_(inner_->traits()) {
   traits_.ripgrep_semantics = false;  // as upstream: without a filter, grep() here searches every file
-  traits_.reads_whole = true;         // a range read decrypts the whole file
+  traits_.streams_writes = false;
+  traits_.reads_whole = true;  // a range read decrypts the whole file
 }
 
 Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shared_ptr<FileSystem> inner,
@@ -520,21 +521,30 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& c
 Result<std::vector<TreeEntry>> EncryptedFileSystem::tree(const Context& ctx, PathView path,
                                                          const TreeOptions& options) {
   TreeOptions inner_options = options;
-  // The guard file is removed from the result below, so request one more entry to still reach node_limit.
-  const bool may_include_guard = path.is_root() && options.node_limit && *options.node_limit > 0;
-  if (may_include_guard) ++*inner_options.node_limit;
-  auto entries = inner_->tree(ctx, path, inner_options);
-  if (!entries) return entries;
-  std::erase_if(*entries, [](const TreeEntry& entry) { return entry.path == guard_path().text(); });
-  if (may_include_guard && entries->size() > *options.node_limit) entries->resize(*options.node_limit);
-  for (TreeEntry& entry : *entries) use_plaintext_size(entry.info);
+  // The guard file is omitted, so request one more entry to still reach node_limit.
+  uint64_t remaining = options.node_limit.value_or(UINT64_MAX);
+  if (path.is_root() && remaining > 0 && remaining < UINT64_MAX) ++*inner_options.node_limit;
+  std::vector<TreeEntry> entries;
+  inner_options.on_entry = [&](TreeEntry&& entry) {
+    if (entry.path == guard_path().text()) return true;
+    use_plaintext_size(entry.info);
+    if (options.on_entry) return options.on_entry(std::move(entry)) && --remaining > 0;
+    entries.push_back(std::move(entry));
+    return --remaining > 0;
+  };
+  if (auto walked = inner_->tree(ctx, path, inner_options); !walked) return walked;
   return entries;
 }
 
 Result<GlobPage> EncryptedFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                            const GlobOptions& options) {
-  Result<GlobPage> page = inner_->glob(ctx, path, pattern, options);
-  if (page) std::erase_if(page->entries, [](const GlobEntry& entry) { return entry.path == guard_path().text(); });
+  const auto is_guard = [&](const GlobEntry& entry) { return entry.path == guard_path().text(); };
+  GlobOptions inner_options = options;
+  if (options.on_entry) {
+    inner_options.on_entry = [&](GlobEntry&& entry) { return is_guard(entry) || options.on_entry(std::move(entry)); };
+  }
+  Result<GlobPage> page = inner_->glob(ctx, path, pattern, inner_options);
+  if (page) std::erase_if(page->entries, is_guard);
   return page;
 }
 

@@ -49,6 +49,10 @@ class GatedFileSystem final : public FileSystemWrapper {
     if (auto passed = pass(ctx); !passed) return std::unexpected(std::move(passed.error()));
     return inner_->write(ctx, path, data, offset, flag);
   }
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
+    if (auto passed = pass(ctx); !passed) return std::unexpected(std::move(passed.error()));
+    return inner_->write_from(ctx, path, source, flag);
+  }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override {
     if (auto passed = pass(ctx); !passed) return std::unexpected(std::move(passed.error()));

@@ -117,6 +117,11 @@ Result<WriteResult> ExceptionBarrier::write(const Context& ctx, PathView path, s
   return guard("write", path, [&] { return inner_->write(ctx, path, data, offset, flag); });
 }
 
+Result<WriteResult> ExceptionBarrier::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                                 WriteFlag flag) {
+  return guard("write", path, [&] { return inner_->write_from(ctx, path, source, flag); });
+}
+
 FlaggedResult<bool> ExceptionBarrier::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                         std::string_view replacement) {
   return guard("compare_and_write", path, [&] { return inner_->compare_and_write(ctx, path, expected, replacement); });

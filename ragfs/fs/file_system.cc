@@ -118,6 +118,14 @@ FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView 
   });
 }
 
+Result<WriteResult> FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                           WriteFlag flag) {
+  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
+  const Result<Bytes> data = source.read(0, source.size);
+  if (!data) return std::unexpected(data.error());
+  return write(ctx, path, data->view(), 0, flag);
+}
+
 FlaggedResult<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view) {
   return fail(ErrorCode::not_supported, fmt::format("compare_and_write is not supported: {}", path.text()));
 }
@@ -275,6 +283,12 @@ bool are_independent(std::span<const CopyItem> items) {
     add_ancestors(item.from);
   }
   return std::ranges::none_of(targets, [&](std::string_view target) { return sources_and_ancestors.contains(target); });
+}
+
+Result<void> check_whole_file(PathView path, WriteFlag flag) {
+  if (flag != WriteFlag::none && flag != WriteFlag::append) return {};
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("{}: write_from() writes whole files; use write() for a part of a file", path.text()));
 }
 
 Result<void> check_distinct(std::span<const WriteItem> items) {

@@ -46,6 +46,9 @@ class CallRecorder final : public FileSystem {
                             WriteFlag flag) override {
     return record<Result<WriteResult>>("write", ctx, path, data, offset, flag);
   }
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
+    return record<Result<WriteResult>>("write_from", ctx, path, source.size, flag);
+  }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override {
     return record<FlaggedResult<bool>>("compare_and_write", ctx, path, expected, replacement);
@@ -181,6 +184,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.try_read(ctx, from);
     (void)fs.read_file(ctx, from);
     (void)fs.write(ctx, from, "data", 3U, WriteFlag::append);
+    (void)fs.write_from(ctx, from, {.size = 7U}, WriteFlag::create_new);
     (void)fs.compare_and_write(ctx, from, "old", "new");
     (void)fs.compare_and_remove(ctx, from, "old");
     (void)fs.truncate(ctx, from, 5U);

@@ -76,14 +76,16 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
     // As in tree(), `show_hidden` applies only to files. Hidden directories are always searched and can match.
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
     if (!compiled->match(item.rel_path).matches) return true;
-    if (matches++ < offset) return true;  // on an earlier page
-    if (options.page_size && page.entries.size() == *options.page_size) {
+    const uint64_t index = matches++;
+    if (index < offset) return true;  // on an earlier page
+    if (index - offset == options.page_size) {
       // Only a match beyond the full page shows that there is another page.
-      page.next_token = make_glob_token(scope, offset + page.entries.size());
+      page.next_token = make_glob_token(scope, index);
       return false;
     }
-    page.entries.push_back(
-        {std::string(item.path.text()), std::string(item.rel_path), item.info->name, item.info->is_dir()});
+    GlobEntry entry{std::string(item.path.text()), std::string(item.rel_path), item.info->name, item.info->is_dir()};
+    if (options.on_entry) return options.on_entry(std::move(entry));
+    page.entries.push_back(std::move(entry));
     return true;
   });
   if (!walked) return std::unexpected(walked.error());

@@ -39,10 +39,18 @@ FlaggedResult<void> with_full_path(FlaggedResult<void> result, PathView full, Pa
   return result;
 }
 
-// Returns the options of a walk inside `mount`. Their `on_unreadable` converts its paths to paths of the whole tree.
+// Returns the options of a walk inside `mount`. Their callbacks convert its paths to paths of the whole tree.
 template <typename Options>
 Options options_for_mount(const Mount& mount, const Options& options) {
   Options converted = options;
+  if constexpr (requires { options.on_entry; }) {
+    if (options.on_entry && !mount.path.view().is_root()) {
+      converted.on_entry = [&mount, &options](auto&& entry) {
+        entry.path.insert(0, mount.path.text());
+        return options.on_entry(std::forward<decltype(entry)>(entry));
+      };
+    }
+  }
   if (!options.on_unreadable) return converted;
   converted.on_unreadable = [&mount, &options](PathView path) {
     // If the whole path is too long, report its nearest ancestor that is not.
@@ -261,6 +269,11 @@ Result<FileContent> MountTable::read_file(const Context& ctx, PathView path) {
 Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                       WriteFlag flag) {
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
+}
+
+Result<WriteResult> MountTable::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                           WriteFlag flag) {
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write_from(ctx, p, source, flag); });
 }
 
 FlaggedResult<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,

@@ -108,6 +108,11 @@ Result<WriteResult> StatsFileSystem::write(const Context& ctx, PathView path, st
   return measure(Operation::write, [&] { return inner_->write(ctx, path, data, offset, flag); });
 }
 
+Result<WriteResult> StatsFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                                WriteFlag flag) {
+  return measure(Operation::write, [&] { return inner_->write_from(ctx, path, source, flag); });
+}
+
 FlaggedResult<bool> StatsFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                        std::string_view replacement) {
   return measure(Operation::compare_and_write,

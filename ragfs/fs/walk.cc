@@ -124,10 +124,16 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
   const WalkRules rules{.order = WalkOrder::directories_first,
                         .level_limit = options.level_limit,
                         .on_unreadable = options.on_unreadable};
+  uint64_t count = 0;
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
-    const bool hidden = !options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name);
-    if (!hidden) entries.push_back({std::string(item.path.text()), std::string(item.rel_path), *item.info});
-    return !options.node_limit || entries.size() < *options.node_limit;
+    if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
+    TreeEntry entry{std::string(item.path.text()), std::string(item.rel_path), *item.info};
+    if (!options.on_entry) {
+      entries.push_back(std::move(entry));
+    } else if (!options.on_entry(std::move(entry))) {
+      return false;
+    }
+    return ++count != options.node_limit;
   });
   if (!walked) return std::unexpected(walked.error());
   return entries;

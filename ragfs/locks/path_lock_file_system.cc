@@ -104,6 +104,13 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
 
+Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                                   WriteFlag flag) {
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  return inner_->write_from(ctx, path, source, flag);
+}
+
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);

@@ -50,6 +50,38 @@ TEST_P(BackendFiles, CreateMakesAnEmptyFileOrFails) {
   EXPECT_EQ(kind(fs().create(ctx, P("/f/below/deeper"))), "not_a_directory");
 }
 
+TEST_P(BackendFiles, WriteFromIsAllOrNothing) {
+  const auto read = [](uint64_t offset, uint64_t size) { return Bytes::from_static("new data").slice(offset, size); };
+  const auto broken = [](uint64_t, uint64_t) -> Result<Bytes> { return fail(ErrorCode::io, "the source failed"); };
+  put("/f", "old");
+  EXPECT_EQ(kind(fs().write_from(ctx, P("/f"), {20 << 20, broken}, WriteFlag::create)), "io");
+  EXPECT_EQ(kind(fs().write_from(ctx, P("/g"), {8, broken}, WriteFlag::create)), "io");
+  EXPECT_EQ(kind(fs().write_from(ctx, P("/f"), {8, read}, WriteFlag::create_new)), "already_exists");
+  EXPECT_EQ(kind(fs().write_from(ctx, P("/f"), {8, read}, WriteFlag::append)), "invalid_operation");
+  EXPECT_EQ(get("/f"), "old");
+  EXPECT_EQ(fs().read_dir(ctx, P("/"))->size(), 1U);
+  EXPECT_EQ(kind(fs().write_from(ctx, P("/f"), {8, read}, WriteFlag::create)), "ok");
+  EXPECT_EQ(get("/f"), "new data");
+}
+
+TEST_P(BackendDirectories, WalksPassTheirEntriesToACallback) {
+  make_dir("/d");
+  for (const char* path : {"/d/a", "/d/b", "/e"}) put(path, "12");
+  std::string seen;
+  const auto on_tree_entry = [&](TreeEntry&& entry) {
+    seen += entry.path + (entry.info.is_dir() ? " " : ":" + std::to_string(entry.info.size) + " ");
+    return true;
+  };
+  EXPECT_TRUE(fs().tree(ctx, P("/"), {.show_hidden = true, .node_limit = 3, .on_entry = on_tree_entry})->empty());
+  EXPECT_EQ(std::exchange(seen, ""), "/d /d/a:2 /d/b:2 ");
+  const auto on_glob_entry = [&](GlobEntry&& entry) {
+    seen += entry.path + " ";
+    return entry.name != "a";
+  };
+  EXPECT_TRUE(fs().glob(ctx, P("/"), "**/*", {.show_hidden = true, .on_entry = on_glob_entry})->entries.empty());
+  EXPECT_EQ(seen, "/d /d/a ");
+}
+
 TEST_P(BackendFiles, ReadSupportsRanges) {
   put("/f", "0123456789");
   EXPECT_EQ(fs().read(ctx, P("/f"), 0, 0)->view(), "0123456789");

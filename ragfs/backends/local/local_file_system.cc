@@ -55,6 +55,7 @@ Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig
   traits.directory_times = true;
   traits.symlinks = true;
   traits.ripgrep_semantics = true;
+  traits.streams_writes = true;
   traits.durability = config.durability;
   return std::unique_ptr<LocalFileSystem>(new LocalFileSystem(config, files, clock, std::move(*paths), traits));
 }

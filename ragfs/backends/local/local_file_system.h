@@ -57,6 +57,7 @@ class LocalFileSystem final : public FileSystem {
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override;
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
@@ -134,10 +135,10 @@ class LocalFileSystem final : public FileSystem {
   Result<void> check_writable(PathView path, const Target& target) const;
   // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
   Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
-  Result<WriteResult> rewrite_in_place(TrackedCall& call, PathView path, const Target& target, std::string_view data);
+  Result<WriteResult> rewrite_in_place(TrackedCall& call, PathView path, const Target& target, const DataSource& data);
   // The stage functions fill a temporary file, or at once rewrite the target in place. publish() renames that file.
-  Result<Staged> stage(TrackedCall& call, PathView path, Target target, std::string_view data);
-  Result<Staged> stage_write(TrackedCall& call, PathView path, std::string_view data, WriteFlag flag);
+  Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data);
+  Result<Staged> stage_write(TrackedCall& call, PathView path, const DataSource& data, WriteFlag flag);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
   // Syncs the temporary files, renames them in order, and syncs the directories, as far as the durability requires.

@@ -16,11 +16,13 @@
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/fs/data_source.h"
 
 namespace ragfs {
 namespace {
 
 constexpr size_t kMaxStagedFiles = 64;  // each holds two descriptors
+constexpr uint64_t kWritePartBytes = 4 << 20;
 
 // Returns whether a failure to create, prepare or rename a temporary file leaves a rewrite in place possible.
 bool allows_rewrite(int negated_errno) {
@@ -37,16 +39,29 @@ bool allows_rewrite(int negated_errno) {
   }
 }
 
-// Extends the file first, so that a full disk usually leaves the old contents intact. Returns 0 or a negated errno.
-int overwrite(PosixFiles& files, int fd, off_t old_size, std::string_view data) {
-  const size_t overlap = std::min(static_cast<size_t>(old_size), data.size());
-  if (const int error = pwrite_fully(files, fd, data.substr(overlap), old_size).error; error != 0) {
-    (void)files.ftruncate(fd, old_size);
-    return error;
+// Writes the bytes [begin, end) of `data` to the same offsets of `fd`.
+Result<void> write_range(PosixFiles& files, PathView path, int fd, const DataSource& data, uint64_t begin,
+                         uint64_t end) {
+  for (uint64_t offset = begin; offset < end; offset += kWritePartBytes) {
+    const Result<Bytes> part = data.read(offset, std::min(kWritePartBytes, end - offset));
+    if (!part) return std::unexpected(part.error());
+    const int error = pwrite_fully(files, fd, part->view(), static_cast<off_t>(offset)).error;
+    if (error != 0) return fail_errno(error, path);
   }
-  const int error = pwrite_fully(files, fd, data.substr(0, overlap), 0).error;
-  if (error != 0 || static_cast<off_t>(data.size()) >= old_size) return error;
-  return retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size())); });
+  return {};
+}
+
+// Extends the file first, so that a full disk usually leaves the old contents intact.
+Result<void> overwrite(PosixFiles& files, PathView path, int fd, off_t old_size, const DataSource& data) {
+  const uint64_t overlap = std::min(static_cast<uint64_t>(old_size), data.size);
+  if (Result<void> extended = write_range(files, path, fd, data, overlap, data.size); !extended) {
+    (void)files.ftruncate(fd, old_size);
+    return extended;
+  }
+  Result<void> written = write_range(files, path, fd, data, 0, overlap);
+  if (!written || static_cast<off_t>(data.size) >= old_size) return written;
+  const int result = retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size)); });
+  return result < 0 ? fail_errno(result, path) : Result<void>();
 }
 
 WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
@@ -84,7 +99,7 @@ Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, cons
 }
 
 Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathView path, const Target& target,
-                                                      std::string_view data) {
+                                                      const DataSource& data) {
   OpenFile file{.fd = open_entry(files_, target.entry, O_WRONLY), .via_symlink = target.entry.via_symlink};
   const int fd = file.fd.get();
   if (fd < 0) return fail_errno(fd, path);
@@ -95,11 +110,11 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
     if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
     // Clear the set-ID bits, and report the path as aliased if the file has hard links.
     if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
-    int result = overwrite(files_, fd, file.status.st_size, data);
+    const Result<void> written = overwrite(files_, path, fd, file.status.st_size, data);
     // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
     // change it. Set the mtime also after a failure, which may have changed part of the file.
-    const int mtime_result = update_mtime(fd);
-    if (result == 0) result = mtime_result;
+    int result = update_mtime(fd);
+    if (!written) return std::unexpected(written.error());
     if (result == 0) result = stat_fd(files_, fd, file.status);
     if (result < 0) return fail_errno(result, path);
   }
@@ -108,11 +123,11 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
     if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
   }
   if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
-  return result_of_write(data.size(), file.status, file.via_symlink);
+  return result_of_write(data.size, file.status, file.via_symlink);
 }
 
 Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathView path, Target target,
-                                                       std::string_view data) {
+                                                       const DataSource& data) {
   auto temp = make_temp(path, target);
   if (!temp) return std::unexpected(std::move(temp.error()));
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(*temp), .result = {}};
@@ -122,15 +137,20 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathVi
     staged.result = std::move(*written);
     return staged;
   }
-  int result = write_fully(files_, staged.temp->fd(), data).error;
+  for (uint64_t offset = 0; offset < data.size; offset += kWritePartBytes) {
+    if (offset > 0 && call.ctx.should_stop()) return fail_at(ErrorCode::timeout, path);
+    const Result<Bytes> part = data.read(offset, std::min(kWritePartBytes, data.size - offset));
+    if (!part) return std::unexpected(part.error());
+    const int error = write_fully(files_, staged.temp->fd(), part->view()).error;
+    if (error != 0) return fail_errno(error, path);
+  }
   // The mtime that the kernel sets is too coarse to give every write a different version.
-  if (result == 0) result = update_mtime(staged.temp->fd());
-  if (result < 0) return fail_errno(result, path);
-  staged.result.bytes = data.size();
+  if (const int result = update_mtime(staged.temp->fd()); result < 0) return fail_errno(result, path);
+  staged.result.bytes = data.size;
   return staged;
 }
 
-Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, PathView path, std::string_view data,
+Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, PathView path, const DataSource& data,
                                                              WriteFlag flag) {
   if (flag == WriteFlag::create_new) {
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
@@ -165,10 +185,9 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   RAGFS_PAUSE_POINT("localfs.before_rename");
   int result = temp.rename_to(entry.name.c_str(), staged.exclusive);
   if (result < 0 && staged.target.exists && allows_rewrite(result)) {
-    const auto data = read_range(path, temp.fd(), 0, staged.result.bytes);
-    if (!data) return std::unexpected(data.error());
+    const auto read = [&](uint64_t offset, uint64_t size) { return read_range(path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
-    return rewrite_in_place(call, path, staged.target, data->view());
+    return rewrite_in_place(call, path, staged.target, {staged.result.bytes, read});
   }
   if (result < 0) return fail_errno(result, path);
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
@@ -239,13 +258,19 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call,
   return results;
 }
 
+Result<WriteResult> LocalFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                                WriteFlag flag) {
+  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
+  return track_flags(ctx, [&](TrackedCall& call) { return commit_one(call, stage_write(call, path, source, flag)); });
+}
+
 std::vector<Result<WriteResult>> LocalFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
     if (auto distinct = check_distinct(items); !distinct) {
       return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
     }
     return commit_many(call, items.size(), [&](size_t i, DirectorySyncs& /*directories*/) {
-      return stage_write(call, items[i].path, items[i].data, WriteFlag::create);
+      return stage_write(call, items[i].path, source_of(items[i].data), WriteFlag::create);
     });
   });
 }

@@ -16,6 +16,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/data_source.h"
 
 namespace ragfs {
 namespace {
@@ -395,7 +396,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
       // source changes during the copy, so read the whole source first.
       const auto content = read_file(call.ctx, from);
       if (!content) return std::unexpected(content.error());
-      return stage(call, to, std::move(staged.target), content->data.view());
+      return stage(call, to, std::move(staged.target), source_of(content->data.view()));
     }
     // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
     // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()

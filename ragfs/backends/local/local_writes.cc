@@ -14,6 +14,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/data_source.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -162,7 +163,7 @@ Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, st
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
     }
-    return commit_one(call, stage_write(call, path, data, flag));
+    return commit_one(call, stage_write(call, path, source_of(data), flag));
   });
 }
 
@@ -346,7 +347,7 @@ FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathV
       return true;
     }
     RAGFS_PAUSE_POINT("localfs.compared");
-    auto written = commit_one(call, stage(call, path, std::move(found->target), replacement));
+    auto written = commit_one(call, stage(call, path, std::move(found->target), source_of(replacement)));
     if (!written) return std::unexpected(std::move(written.error()));
     return true;
   });

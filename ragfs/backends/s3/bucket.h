@@ -114,6 +114,9 @@ class Bucket {
     std::string key;
     std::string_view data;  // borrowed for the call
     PutOptions options;
+    // If set, replaces `data`. It is read a few parts at a time, so the store must support multipart uploads.
+    const DataSource* source = nullptr;
+    uint64_t size() const { return source != nullptr ? source->size : data.size(); }
   };
   // Holds nullopt if the precondition failed. Errors: not_found (with only_if_etag); not_a_directory and is_a_directory
   // (from stores that are backed by a file system); not_supported (see PutOptions::may_drop_condition).
@@ -160,6 +163,8 @@ class Bucket {
     uint64_t size = 0;
     size_t count = 0;
     std::function<S3Request(size_t)> part;
+    // Optional. Loads some parts from `first` on, and returns their number. They are all sent before the next call.
+    std::function<Result<size_t>(size_t first)> load = {};
   };
   // A write whose response has not been interpreted yet.
   struct SentWrite {

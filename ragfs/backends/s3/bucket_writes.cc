@@ -21,6 +21,7 @@ namespace {
 
 constexpr size_t kMaxDeleteBatchKeys = 1000;
 constexpr size_t kMaxParts = 10'000;
+constexpr uint64_t kMaxLoadedBytes = 64 << 20;  // of a DataSource, unless one part is larger
 constexpr int kMaxCopyAttempts = 5;
 constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 UUIDs of 36 bytes, with commas; S3 allows 2 KB of user metadata
 
@@ -71,25 +72,32 @@ std::string multipart_etag(const std::vector<std::string>& part_etags) {
 Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const Upload& upload,
                                                     const std::string& upload_id) const {
   std::vector<std::string> etags(upload.count);
-  const auto make_request = [&](size_t i) {
-    S3Request request = upload.part(i);
-    request.query = {{"partNumber", std::to_string(i + 1)}, {"uploadId", upload_id}};
+  size_t first = 0;
+  const auto make_request = [&](size_t n) {
+    S3Request request = upload.part(first + n);
+    request.query = {{"partNumber", std::to_string(first + n + 1)}, {"uploadId", upload_id}};
     return request;
   };
-  const Result<void> status =
-      run_requests(group, upload.count, make_request, [&](size_t i, Result<S3Response> response) -> Result<void> {
-        if (!response) return std::unexpected(std::move(response.error()));
-        if (!response->ok())
-          return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
-        etags[i] = without_quotes(response->http.header("etag"));
-        if (!etags[i].empty()) return {};
-        // UploadPartCopy returns the ETag in the body.
-        const Result<StoredObject> copied = parse_stored(response->http.body);
-        if (!copied) return std::unexpected(copied.error());
-        etags[i] = copied->etag;
-        return {};
-      });
-  if (!status) return std::unexpected(status.error());
+  const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
+    const size_t i = first + n;
+    if (!response) return std::unexpected(std::move(response.error()));
+    if (!response->ok())
+      return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
+    etags[i] = without_quotes(response->http.header("etag"));
+    if (!etags[i].empty()) return {};
+    // UploadPartCopy returns the ETag in the body.
+    const Result<StoredObject> copied = parse_stored(response->http.body);
+    if (!copied) return std::unexpected(copied.error());
+    etags[i] = copied->etag;
+    return {};
+  };
+  while (first < upload.count) {
+    const Result<size_t> count = upload.load ? upload.load(first) : upload.count;
+    if (!count) return std::unexpected(count.error());
+    const Result<void> status = run_requests(group, *count, make_request, on_response);
+    if (!status) return std::unexpected(status.error());
+    first += *count;
+  }
   return etags;
 }
 
@@ -141,12 +149,27 @@ Bucket::SentWrite Bucket::send_upload(TrackedCall& call, const Upload& upload, c
 }
 
 Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
-  const uint64_t part_bytes = std::max(config().part_bytes, put.data.size() / kMaxParts + 1);
-  const auto part = [&](size_t i) {
-    return S3Request{.method = "PUT", .key = put.key, .body = put.data.substr(i * part_bytes, part_bytes)};
+  const uint64_t part_bytes = std::max(config().part_bytes, put.size() / kMaxParts + 1);
+  const size_t count = (put.size() + part_bytes - 1) / part_bytes;
+  Bytes loaded = Bytes::from_static(put.data);
+  size_t first_loaded = 0;
+  Upload upload{put.key, put.size(), count, [&](size_t i) {
+                  const std::string_view body = loaded.view().substr((i - first_loaded) * part_bytes, part_bytes);
+                  return S3Request{.method = "PUT", .key = put.key, .body = body};
+                }};
+  if (put.source == nullptr) return send_upload(call, upload, put.options);
+  upload.load = [&](size_t first) -> Result<size_t> {
+    if (call.ctx.should_stop()) return fail(ErrorCode::timeout, "s3 PUT " + put.key);
+    const size_t parts = std::clamp<size_t>(kMaxLoadedBytes / part_bytes, 1, count - first);
+    loaded = Bytes();  // frees the previous parts first
+    const uint64_t offset = first * part_bytes;
+    Result<Bytes> data = put.source->read(offset, std::min(parts * part_bytes, put.size() - offset));
+    if (!data) return std::unexpected(std::move(data.error()));
+    loaded = *std::move(data);
+    first_loaded = first;
+    return parts;
   };
-  const size_t count = (put.data.size() + part_bytes - 1) / part_bytes;
-  return send_upload(call, {put.key, put.data.size(), count, part}, put.options);
+  return send_upload(call, upload, put.options);
 }
 
 std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const {
@@ -181,9 +204,10 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
       sent.push_back({"", std::unexpected(prepared[i].error()), {}});
       continue;
     }
-    if (puts[i].data.size() > config().part_bytes && can_upload_parts()) {
+    const bool needs_parts = puts[i].source != nullptr;
+    if (needs_parts || (puts[i].size() > config().part_bytes && can_upload_parts())) {
       sent.push_back(send_large(call, puts[i]));
-      if (can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
+      if (needs_parts || can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
       sent.pop_back();  // the store has no multipart uploads; send the object with a single PUT
     }
     sent.push_back({"", fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});

@@ -58,6 +58,7 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
   traits_.identity = identity_of(config, codec_.base());
   traits_.implicit_directories = true;
   traits_.recursive_listing = true;
+  traits_.streams_writes = true;
   traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_include_versions = true;
   traits_.late_apply_bound_ms = kLateApplyMs;

@@ -59,6 +59,7 @@ class S3FileSystem final : public FileSystem {
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override;
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
@@ -127,6 +128,8 @@ class S3FileSystem final : public FileSystem {
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
 
   Result<PathLockTable::Held> lock(const Context& ctx, const std::vector<PathLockRequest>& requests);
+  // Writes a whole file: the `data` or `source` of `put`.
+  Result<WriteResult> write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag);
   // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);

@@ -101,46 +101,69 @@ FlaggedResult<void> S3FileSystem::create(const Context& ctx, PathView path) {
 Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                         WriteFlag flag) {
   return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
-    const bool only_new = flag == WriteFlag::create_new;
-    if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
-    const bool whole = flag == WriteFlag::create || only_new || flag == WriteFlag::truncate;
-    if (whole && offset != 0) {
+    if (flag != WriteFlag::none && flag != WriteFlag::append) {
+      if (offset == 0 || path.is_root()) return write_whole(call, path, {.data = data}, flag);
       return fail(ErrorCode::invalid_operation, fmt::format("{}: a whole-file write requires offset 0", path.text()));
     }
-    const Result<std::string> key = codec_.file_key(path);
-    if (!key) return std::unexpected(key.error());
+    if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
+    if (const Result<std::string> key = codec_.file_key(path); !key) return std::unexpected(key.error());
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
-    if (!whole) {
-      Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
-        return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
-      });
-      if (written) written->bytes = data.size();
-      return written;
-    }
-    if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
-      const Result<std::string> exists = version(call.ctx, path);
-      if (!exists) return std::unexpected(exists.error());
-    }
-    PutOptions options = put_options(path);
-    options.only_new = only_new;
-    // If the store may ignore If-None-Match for this write, check first that the file does not exist.
-    // put_conditions_verified covers only single PUTs, and data above part_bytes is sent as a multipart upload.
-    // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
-    const bool is_enforced =
-        bucket_.endpoint().features.put_conditions_verified && data.size() <= bucket_.config().part_bytes;
-    if (only_new && options.may_drop_condition && !is_enforced) {
-      if (Result<void> absent = check_absent(call.ctx, path, *key); !absent) return std::unexpected(absent.error());
-    }
-    const Bucket::PutResult written = bucket_.put(call, *key, data, std::move(options));
-    if (!written) {
-      // A store that is backed by a file system rejects a PUT to the name of a directory.
-      const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
-      return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
-    }
-    if (!*written) return fail_at(ErrorCode::already_exists, path);
-    return result_of(data.size(), **written);
+    Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
+      return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
+    });
+    if (written) written->bytes = data.size();
+    return written;
   });
+}
+
+Result<WriteResult> S3FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                             WriteFlag flag) {
+  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
+  const auto lacks_parts = [&] { return bucket_.endpoint().features.lacks(StoreFeature::multipart_upload); };
+  if (source.size > bucket_.config().part_bytes && !lacks_parts()) {
+    Result<WriteResult> written =
+        track_flags(ctx, [&](TrackedCall& call) { return write_whole(call, path, {.source = &source}, flag); });
+    // The attempt may have shown that the store has no multipart uploads.
+    if (written || !lacks_parts()) return written;
+  }
+  if (source.size > std::max(kMaxRewriteBytes, bucket_.config().part_bytes)) {
+    return fail(ErrorCode::too_large,
+                fmt::format("{} exceeds 1 GiB, the s3fs limit for a store without multipart uploads", path.text()));
+  }
+  return FileSystem::write_from(ctx, path, source, flag);
+}
+
+Result<WriteResult> S3FileSystem::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag) {
+  const bool only_new = flag == WriteFlag::create_new;
+  if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
+  const Result<std::string> key = codec_.file_key(path);
+  if (!key) return std::unexpected(key.error());
+  const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+  if (!held) return std::unexpected(held.error());
+  if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
+    const Result<std::string> exists = version(call.ctx, path);
+    if (!exists) return std::unexpected(exists.error());
+  }
+  put.key = *key;
+  put.options = put_options(path);
+  put.options.only_new = only_new;
+  // If the store may ignore If-None-Match for this write, check first that the file does not exist.
+  // put_conditions_verified covers only single PUTs, and data above part_bytes is sent as a multipart upload.
+  // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
+  const bool is_enforced =
+      bucket_.endpoint().features.put_conditions_verified && put.size() <= bucket_.config().part_bytes;
+  if (only_new && put.options.may_drop_condition && !is_enforced) {
+    if (Result<void> absent = check_absent(call.ctx, path, *key); !absent) return std::unexpected(absent.error());
+  }
+  const Bucket::PutResult written = std::move(bucket_.put_many(call, {put}).front());
+  if (!written) {
+    // A store that is backed by a file system rejects a PUT to the name of a directory.
+    const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
+    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
+  }
+  if (!*written) return fail_at(ErrorCode::already_exists, path);
+  return result_of(put.size(), **written);
 }
 
 std::vector<Result<WriteResult>> S3FileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
