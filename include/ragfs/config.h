@@ -323,6 +323,7 @@ struct ServerConfig {
   int64_t max_handles = 10'000;
   uint64_t max_request_body_bytes = 64ULL << 20;
   uint64_t max_buffered_bytes = 256ULL << 20;
+  uint64_t max_spooled_bytes = 16ULL << 30;
   uint64_t max_header_bytes = 16ULL << 10;
   int64_t header_timeout_ms = 10'000;
   int64_t idle_timeout_ms = 75'000;

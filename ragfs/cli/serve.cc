@@ -1,5 +1,6 @@
 // The `serve` command: runs the HTTP server in the foreground.
 #include <fmt/format.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sys/resource.h>
@@ -66,6 +67,15 @@ void fit_descriptor_limit(ServerConfig& config, Log& log) {
                         usable, limit.rlim_cur));
 }
 
+// After glibc has freed a large block, it raises both thresholds, up to 32 and 64 MiB. Each worker's arena then keeps
+// that much freed memory. Setting the thresholds turns the adjustment off.
+void limit_retained_memory() {
+#ifdef __GLIBC__
+  ::mallopt(M_MMAP_THRESHOLD, 2 << 20);
+  ::mallopt(M_TRIM_THRESHOLD, 4 << 20);
+#endif
+}
+
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and
 // cache is that of a crash, which both tolerate.
 void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console, Log& log) {
@@ -85,6 +95,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   // the start stays pending, and one during the shutdown is never delivered.
   const sigset_t signals = signal_set({SIGTERM, SIGINT, SIGHUP});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  limit_retained_memory();
   Console& console = session.console();
   auto instance = session.instance();
   if (!instance) return console.report("serve", instance.error());

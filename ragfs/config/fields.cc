@@ -447,12 +447,16 @@ std::vector<Field> server_limit_fields() {
           .range(1, 100'000),
       field("max_handles", &ServerConfig::max_handles).help("Maximum number of open file handles.").range(1, 1'000'000),
       field("max_request_body_bytes", &ServerConfig::max_request_body_bytes)
-          .help("Maximum size of a request body, and therefore of a file written in one request.")
+          .help("Maximum size of a request body in memory. Only whole files for localfs and s3fs may be larger.")
           .range(1024, 1ULL << 32),
       field("max_buffered_bytes", &ServerConfig::max_buffered_bytes)
           .help("Total memory for request bodies and large responses. At the limit, slow transfers are dropped "
                 "first.")
           .range(1 << 20, kTiB / 2),
+      field("max_spooled_bytes", &ServerConfig::max_spooled_bytes)
+          .help("Total size of the temporary files that hold larger uploads and listings. One token, and therefore one "
+                "file, may use 3/4.")
+          .range(1 << 20, kTiB),
       field("max_header_bytes", &ServerConfig::max_header_bytes)
           .help("Maximum total size of the request line and headers.")
           .range(1024, 1 << 20),

@@ -183,6 +183,7 @@ const std::vector<Row>& rows() {
       {server + "max_handles", "10", "10", "0", "an integer from 1 to 1000000", ""},
       {server + "max_request_body_bytes", "1MiB", "1048576", "1", "a size from 1024", ""},
       {server + "max_buffered_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
+      {server + "max_spooled_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
       {server + "max_header_bytes", "8KiB", "8192", "1", "a size from 1024", ""},
       {server + "header_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "idle_timeout_ms", "100", "100", "1", "an integer from 10", ""},

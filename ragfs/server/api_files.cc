@@ -5,12 +5,16 @@
 // real_entry_path() all but the last component.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/encoding.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
 #include "ragfs/server/file_writes.h"
+#include "ragfs/server/list_reply.h"
 #include "ragfs/server/request_rules.h"
 
 namespace ragfs::server {
@@ -245,14 +249,40 @@ HttpResponse remove(Services& services, Call& call) {
   return message_reply("deleted");
 }
 
+// A continuation token names the last entry of a page, so changes to the directory do not shift the later pages.
+std::string listing_token(const FileInfo& last) { return to_hex((last.is_dir() ? "d" : "f") + last.name); }
+
+// Returns the part of a sorted listing that follows `token`, which may be null.
+Result<std::span<const FileInfo>> entries_after(std::span<const FileInfo> entries, const std::string* token) {
+  if (token == nullptr) return entries;
+  const std::string last = from_hex(*token).value_or("");
+  if (!last.starts_with('d') && !last.starts_with('f')) {
+    return fail(ErrorCode::invalid_argument, "continuation_token must be the next_token of the previous page");
+  }
+  const auto first = std::ranges::partition_point(entries, [&](const FileInfo& info) {
+    if (info.is_dir() != last.starts_with('d')) return info.is_dir();
+    return compare_listing_names(info.name, std::string_view(last).substr(1)) <= 0;
+  });
+  return std::span(first, entries.end());
+}
+
 HttpResponse list_directory(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  auto entries = services.fs().read_dir(call.context, *path);
+  const auto page_size = integer_parameter(call, "page_size", 1, INT64_MAX);
+  if (!page_size) return error_reply(page_size.error());
+  const auto entries = services.fs().read_dir(call.context, *path);
   if (!entries) return error_reply(entries.error());
-  Json files = Json::array();
-  for (const FileInfo& info : *entries) files.push_back(file_json(info));
-  return json_reply({{"files", std::move(files)}});
+  const auto remaining = entries_after(*entries, call.target.parameter("continuation_token"));
+  if (!remaining) return error_reply(remaining.error());
+  const auto page = remaining->first(std::min(remaining->size(), static_cast<size_t>(page_size->value_or(INT64_MAX))));
+  ListReply reply(services, call, "files");
+  for (const FileInfo& info : page) {
+    if (!reply.add(file_json(info))) break;
+  }
+  Json rest = Json::object();
+  if (*page_size) rest["next_token"] = page.size() < remaining->size() ? Json(listing_token(page.back())) : Json();
+  return std::move(reply).finish(rest);
 }
 
 HttpResponse stat(Services& services, Call& call) {
@@ -333,7 +363,7 @@ HttpResponse symlinks_not_supported(Services&, Call& call) {
 
 void add_file_routes(Router& router) {
   router.add({"GET", "/api/v1/files", Access::read, read_file, RunOn::worker, read_cached_file});
-  router.add({"PUT", "/api/v1/files", Access::write, write_file});
+  router.add({"PUT", "/api/v1/files", Access::write, write_file, RunOn::worker, nullptr, streams_upload});
   router.add({"POST", "/api/v1/files", Access::write, create_file});
   router.add({"DELETE", "/api/v1/files", Access::write, remove});
   router.add({"GET", "/api/v1/directories", Access::read, list_directory});
@@ -347,7 +377,7 @@ void add_file_routes(Router& router) {
   router.add({"POST", "/api/v1/symlink", Access::write, symlinks_not_supported});
   router.add({"GET", "/api/v1/readlink", Access::read, symlinks_not_supported});
   router.add({"POST", "/api/v1/mkdir", Access::write, make_directory});
-  router.add({"POST", "/api/v1/write", Access::write, write_alias});
+  router.add({"POST", "/api/v1/write", Access::write, write_alias, RunOn::worker, nullptr, streams_upload});
   router.add({"GET", "/api/v1/list", Access::read, list_directory});
 }
 

@@ -12,13 +12,13 @@
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
 #include "ragfs/server/grep_source.h"
+#include "ragfs/server/list_reply.h"
 
 namespace ragfs::server {
 namespace {
 
 constexpr size_t kMaxGrepResponseBytes = 64 << 20;  // for a grep response that is not streamed
-constexpr int64_t kMaxNodes = 1'000'000;            // entries in one tree or glob response
-constexpr int64_t kDefaultNodes = 100'000;
+constexpr int64_t kDefaultNodes = 100'000;          // entries in one tree or glob response
 constexpr int64_t kMaxCount = INT64_MAX;
 
 struct GrepRequest {
@@ -127,7 +127,7 @@ HttpResponse glob(Services& services, Call& call) {
   const auto hidden = flag_parameter(call, "show_hidden");
   if (!hidden) return error_reply(hidden.error());
   options.show_hidden = *hidden;
-  const auto page = integer_parameter(call, "page_size", 1, kMaxNodes);
+  const auto page = integer_parameter(call, "page_size", 1, kMaxCount);
   if (!page) return error_reply(page.error());
   options.page_size = static_cast<uint64_t>(page->value_or(kDefaultNodes));
   const auto levels = integer_parameter(call, "level_limit", 0, kMaxCount);
@@ -136,20 +136,19 @@ HttpResponse glob(Services& services, Call& call) {
   if (const std::string* token = call.target.parameter("continuation_token")) options.token = *token;
   SkippedPaths skipped;
   options.on_unreadable = skipped.sink();
-  const auto found = services.fs().glob(call.context, *path, *pattern, options);
-  if (!found) return error_reply(found.error());
-  Json entries = Json::array();
-  for (const GlobEntry& entry : found->entries) {
+  ListReply reply(services, call, "entries");
+  options.on_entry = [&](GlobEntry&& entry) {
     Json json = json_with_name("path", entry.path);
     add_name(json, "rel_path", entry.rel_path);
     add_name(json, "name", entry.name);
     json["is_dir"] = entry.is_dir;
-    entries.push_back(std::move(json));
-  }
+    return reply.add(json);
+  };
+  const auto found = services.fs().glob(call.context, *path, *pattern, options);
+  if (!found) return error_reply(found.error());
   Json token = found->next_token.empty() ? Json(nullptr) : Json(found->next_token);
-  return json_reply(with_skipped(
-      {{"entries", std::move(entries)}, {"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}},
-      skipped));
+  return std::move(reply).finish(
+      with_skipped({{"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}}, skipped));
 }
 
 HttpResponse tree(Services& services, Call& call) {
@@ -159,7 +158,7 @@ HttpResponse tree(Services& services, Call& call) {
   const auto hidden = flag_parameter(call, "show_hidden");
   if (!hidden) return error_reply(hidden.error());
   options.show_hidden = *hidden;
-  const auto nodes = integer_parameter(call, "node_limit", 0, kMaxNodes);
+  const auto nodes = integer_parameter(call, "node_limit", 0, kMaxCount);
   if (!nodes) return error_reply(nodes.error());
   const auto limit = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
   options.node_limit = limit + 1;  // the extra entry detects truncation
@@ -168,20 +167,19 @@ HttpResponse tree(Services& services, Call& call) {
   if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
   SkippedPaths skipped;
   options.on_unreadable = skipped.sink();
-  auto found = services.fs().tree(call.context, *path, options);
-  if (!found) return error_reply(found.error());
-  const bool truncated = found->size() > limit;
-  if (truncated) found->resize(limit);
-  Json entries = Json::array();
-  for (const TreeEntry& entry : *found) {
+  ListReply reply(services, call, "entries");
+  bool truncated = false;
+  options.on_entry = [&](TreeEntry&& entry) {
+    truncated = reply.count() == limit;
+    if (truncated) return false;
     Json json = json_with_name("path", entry.path);
     add_name(json, "rel_path", entry.rel_path);
     json["info"] = file_json(entry.info);
-    entries.push_back(std::move(json));
-  }
-  const size_t count = entries.size();
-  return json_reply(
-      with_skipped({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}}, skipped));
+    return reply.add(json);
+  };
+  if (const auto walked = services.fs().tree(call.context, *path, options); !walked) return error_reply(walked.error());
+  const Json rest = with_skipped({{"count", reply.count()}, {"truncated", truncated}}, skipped);
+  return std::move(reply).finish(rest);
 }
 
 class Digest {

@@ -18,9 +18,12 @@ namespace asio = boost::asio;
 
 namespace {
 
-constexpr size_t kReadBytes = 8 << 10;       // initial size of the input buffer
-constexpr size_t kBodyReadBytes = 64 << 10;  // its size while a body is received
-constexpr size_t kWriteBytes = 256 << 10;    // per write call
+constexpr size_t kReadBytes = 8 << 10;          // initial size of the input buffer
+constexpr size_t kBodyReadBytes = 64 << 10;     // its size while a body is received
+constexpr size_t kWriteBytes = 256 << 10;       // per write call
+constexpr uint64_t kSpoolWriteBytes = 1 << 20;  // of a large upload, per worker job
+constexpr uint64_t kReserveAfterBytes = 4 << 20;
+constexpr uint64_t kMaxReservedBytes = 128 << 20;
 constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
@@ -155,8 +158,8 @@ Connection::Awaitable<void> Connection::run() {
     const bool more = co_await serve_one();
     if (!more) break;
   }
+  free_body();
   parser_.reset();
-  services_.connections.set_body_bytes(*entry_, 0);
   co_await linger();
 }
 
@@ -189,18 +192,59 @@ Connection::Awaitable<bool> Connection::read_header() {
   }
 }
 
-std::optional<HttpResponse> Connection::charge_body(const Admission& admission) {
-  const HttpRequest& request = parser_->request();
-  received_bytes_ = request.body.size();
-  if (auto rejection = admission.rules->check_body_size(request, received_bytes_)) return rejection;
-  if (services_.connections.set_body_bytes(*entry_, received_bytes_, request.content_length)) return std::nullopt;
+Result<void> Connection::spool_body(size_t caller) {
+  HttpRequest& request = parser_->request();
+  try {
+    if (!request.spool) {
+      request.spool = std::make_shared<Spool>(
+          SpoolOptions{.memory_bytes = 0, .fallback_bytes = 0, .reserve = services_.spools.reservation(caller)});
+    }
+    Result<void> appended = request.spool->append(request.body);
+    std::string().swap(request.body);
+    return appended;
+  } catch (const std::exception& e) {
+    return fail(ErrorCode::internal, e.what());
+  }
+}
+
+Connection::Awaitable<void> Connection::store_body(Admission& admission) {
+  HttpRequest& request = parser_->request();
+  received_bytes_ = request.body_bytes();
+  admission.rejection = dispatcher_.check_body_size(admission, request, received_bytes_);
+  if (admission.rejection) co_return;
+  const uint64_t memory_limit = services_.config.max_request_body_bytes;
+  const bool spools = std::max(received_bytes_, request.content_length) > memory_limit;
+  if (!spools && !parser_->done() && received_bytes_ > kReserveAfterBytes) {
+    // Growing a large string would briefly double its memory. Reserved pages take none until they are written.
+    const uint64_t expected_bytes = request.content_length > 0 ? request.content_length : memory_limit + in_.size();
+    request.body.reserve(std::min(expected_bytes, kMaxReservedBytes));
+  }
+  if (spools && (parser_->done() || request.body.size() >= std::min(kSpoolWriteBytes, memory_limit))) {
+    Result<void> stored = fail(ErrorCode::unavailable, "the server is shutting down; nothing was done");
+    std::function<void()> job = [&] { stored = spool_body(admission.caller.id); };
+    job_class_ = {admission.caller.id, false};
+    co_await on_worker(std::move(job), true);
+    if (!stored) {
+      admission.rejection = dispatcher_.redact_reply(admission, request, error_reply(stored.error()));
+      co_return;
+    }
+  }
+  if (services_.connections.set_body_bytes(*entry_, request.body.size(), spools ? 0 : request.content_length))
+    co_return;
   add(services_.counters.overloaded);
-  return out_of_body_memory();
+  admission.rejection = out_of_body_memory();
+}
+
+void Connection::free_body() {
+  HttpRequest& request = parser_->request();
+  std::string().swap(request.body);
+  // Closing a large file may block.
+  if (request.spool) services_.pool.submit_unbounded([spool = std::move(request.spool)]() mutable { spool.reset(); });
+  services_.connections.set_body_bytes(*entry_, 0);
 }
 
 void Connection::replace_body_charge(HttpResponse& response) {
-  std::string().swap(parser_->request().body);
-  services_.connections.set_body_bytes(*entry_, 0);
+  free_body();
   if (response.body.size() <= kMaxUnchargedResponseBytes) return;
   // Capped, so that any single response fits.
   const uint64_t bytes = std::min<uint64_t>(response.body.size(), services_.config.max_request_body_bytes);
@@ -211,16 +255,16 @@ void Connection::replace_body_charge(HttpResponse& response) {
 }
 
 Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
-  admission.rejection = charge_body(admission);
+  if (!parser_->request().body.empty()) co_await store_body(admission);
   if (!parser_->done() && in_.size() < kBodyReadBytes) in_.resize(kBodyReadBytes);
   while (!parser_->done() && parser_->error() == nullptr && !admission.rejection) {
     enter(Phase::body, credit_ns_ / 1'000'000);
     const bool more = co_await read_more();
     if (!more) co_return false;
     in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
-    record_transferred(parser_->request().body.size() - received_bytes_);
+    record_transferred(parser_->request().body_bytes() - received_bytes_);
     if (closed_) co_return false;
-    admission.rejection = charge_body(admission);
+    co_await store_body(admission);
   }
   if (in_end_ - in_begin_ == 0 && in_.size() > kReadBytes) {
     in_begin_ = in_end_ = 0;
@@ -262,7 +306,10 @@ Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
     add(services_.counters.fast_path_hits);
     co_return *std::move(cached);
   }
-  std::function<void()> job = [&] { response = dispatcher_.handle(admission, request); };
+  std::function<void()> job = [&] {
+    response = dispatcher_.handle(admission, request);
+    request.spool.reset();  // before the response, so that the client's next upload finds the space free
+  };
   admission.deadline = Deadline::in_ms(services_.live.request_timeout_ms);
   admission.cancelled = &cancelled_;
   job_class_ = {admission.caller.id, admission.rules->is_scan()};
@@ -276,8 +323,8 @@ Connection::Awaitable<bool> Connection::serve_one() {
   services_.connections.set_body_bytes(*entry_, 0);
   received_bytes_ = 0;
   sent_bytes_ = 0;
-  parser_ = std::make_unique<RequestParser>(RequestLimits{
-      .header_bytes = static_cast<uint32_t>(config.max_header_bytes), .body_bytes = config.max_request_body_bytes});
+  parser_ =
+      std::make_unique<RequestParser>(RequestLimits{.header_bytes = static_cast<uint32_t>(config.max_header_bytes)});
   const bool got_header = co_await read_header();
   if (!got_header) co_return false;
   add(services_.counters.requests_total);

@@ -61,7 +61,7 @@ class Connection {
   Awaitable<bool> read_body(Admission& admission);
   Awaitable<bool> read_more();
   // Runs `job` on a worker and resumes on the loop. Returns false if the queue is full. A `continuation`, which
-  // produces the next part of a response, is exempt from the queue limit.
+  // handles the next part of a body, is exempt from the queue limit.
   Awaitable<bool> on_worker(std::function<void()> job, bool continuation);
   // Runs the handler: on the loop if the route or its fast path does not block, otherwise on a worker.
   Awaitable<HttpResponse> execute(Admission& admission);
@@ -80,9 +80,12 @@ class Connection {
   // one second. At zero, the connection is closed.
   void begin_transfer();
   void record_transferred(uint64_t bytes);
-  // Charges the part of the request body that has arrived. Returns an error response if the body exceeds the route's
-  // size limit or ConnectionTable has no memory for it.
-  std::optional<HttpResponse> charge_body(const Admission& admission);
+  // Charges the part of the request body that has arrived, or moves it to the request's spool. Sets
+  // `admission.rejection` if the body exceeds its size limit or there is no space for it.
+  Awaitable<void> store_body(Admission& admission);
+  // Moves the received bytes to the request's spool. Runs on a worker.
+  Result<void> spool_body(size_t caller);
+  void free_body();
   // Frees the request body and releases its charge, then charges the body of `response` if it is large. If that fails,
   // replaces `response` with a "try again" error. This is safe because only read-only routes have large responses.
   void replace_body_charge(HttpResponse& response);

@@ -190,7 +190,22 @@ Admission Dispatcher::admit(const HttpRequest& request) const {
   if (admission.rejection) return admission;
   admission.rules = &rules_[static_cast<size_t>(admission.route - router_.routes().data())];
   admission.rejection = admission.rules->check_header(request, admission.target, admission.caller);
+  if (admission.rejection) return admission;
+  admission.may_spool = admission.route->accepts_spool && !admission.rules->expects_json(request) &&
+                        admission.route->accepts_spool(services_, admission.target);
+  admission.rejection = check_body_size(admission, request, request.content_length);
   return admission;
+}
+
+std::optional<HttpResponse> Dispatcher::check_body_size(const Admission& admission, const HttpRequest& request,
+                                                        uint64_t bytes) const {
+  if (auto rejection = admission.rules->check_body_size(request, bytes)) return rejection;
+  const uint64_t in_memory = services_.config.max_request_body_bytes;
+  const uint64_t limit = std::max(in_memory, admission.may_spool ? services_.spools.max_file_bytes() : 0);
+  if (bytes <= limit) return std::nullopt;
+  return error_reply(413, "invalid_argument",
+                     fmt::format("the request body exceeds {} bytes; send less, or raise server.{}", limit,
+                                 limit == in_memory ? "max_request_body_bytes" : "max_spooled_bytes"));
 }
 
 Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) const {

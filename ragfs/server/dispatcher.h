@@ -25,6 +25,7 @@ struct Admission {
   Target target;                      // the path and the query parameters of the request's URL
   Caller caller;
   const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected
+  bool may_spool = false;               // the body may exceed max_request_body_bytes; see Route::accepts_spool
   // Set by the connection when the request is queued for a worker.
   Deadline deadline;
   const std::atomic<bool>* cancelled = nullptr;  // becomes true when the connection closes
@@ -37,10 +38,16 @@ class Dispatcher {
 
   // Routes, authorizes and validates a request without its body.
   Admission admit(const HttpRequest& request) const;
+  // Returns the rejection if an admitted request may not have a body of `bytes`.
+  std::optional<HttpResponse> check_body_size(const Admission& admission, const HttpRequest& request,
+                                              uint64_t bytes) const;
   // Runs the route's handler. Call it on the thread that Route::run_on names. Exceptions become error responses.
   HttpResponse handle(const Admission& admission, HttpRequest& request) const;
   // Runs the route's fast path, which does not block. Returns nothing if the request needs handle(). Never throws.
   std::optional<HttpResponse> try_handle(const Admission& admission, HttpRequest& request) const;
+  // Withholds error messages that may contain host paths or server addresses, unless the caller has the admin or
+  // metrics scope (redaction.h). handle() and try_handle() do this themselves.
+  HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   // Later calls of admit() use `tokens`, which must be empty only if the server has no tokens. Returns the revoked IDs;
   // see TokenSet::inherit_ids().
@@ -56,9 +63,6 @@ class Dispatcher {
   Caller authenticate(const HttpRequest& request) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
   HttpResponse forbid(std::string_view reason) const;
-  // Withholds error messages that may contain host paths or server addresses, unless the caller has the admin or
-  // metrics scope (redaction.h).
-  HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;
   const bool has_tokens_;

@@ -3,12 +3,14 @@
 #include <fmt/format.h>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/fs/data_source.h"
 #include "ragfs/server/arguments.h"
 
 namespace ragfs::server {
 namespace {
 
-constexpr int kMaxSwapAttempts = 11;  // about 2 s of backoff in total
+constexpr int kMaxSwapAttempts = 11;             // about 2 s of backoff in total
+constexpr uint64_t kBytesPerTimeout = 64 << 20;  // a spooled upload gets request_timeout_ms for each such part
 
 struct WriteRequest {
   Path path;
@@ -72,9 +74,20 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   return std::unexpected(std::move(file.error()));
 }
 
+Result<WriteResult> write_body(Services& services, const Call& call, const WriteRequest& request, WriteFlag flag) {
+  if (!call.request.spool) {
+    return services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag);
+  }
+  const DataSource source = source_of(*call.request.spool);
+  Context context = call.context;
+  context.deadline =
+      Deadline::in_ms(services.live.request_timeout_ms * static_cast<int64_t>(1 + source.size / kBytesPerTimeout));
+  return services.fs().write_from(context, request.path, source, flag);
+}
+
 Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request) {
   const auto write = [&](WriteFlag flag) -> Result<void> {
-    auto written = services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag);
+    auto written = write_body(services, call, request, flag);
     return written ? Result<void>() : std::unexpected(std::move(written.error()));
   };
   if (request.offset) {
@@ -93,20 +106,21 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
 // means that no swap is possible: a plain write follows, protected only by the path lock that write_file() holds.
 Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   FileSystem& fs = services.fs();
+  const bool may_swap = !request.in_place() && !call.request.spool;
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {
     if (auto begun = begin_attempt(call, request.path, attempt); !begun) return std::unexpected(begun.error());
-    const auto current = read_current(services, call.context, request.path, !request.in_place());
+    const auto current = read_current(services, call.context, request.path, may_swap);
     if (!current) return std::unexpected(current.error());
     const std::optional<TaggedFile>& file = *current;
     if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
     if (request.conditions.evaluate(file ? &file->etag : nullptr) != Preconditions::Outcome::passed) return false;
     if (!file && !request.offset) {
-      const auto created = fs.write(call.context, request.path, call.request.body, 0, WriteFlag::create_new);
+      const auto created = write_body(services, call, request, WriteFlag::create_new);
       if (created) return true;
       if (created.error().code == ErrorCode::already_exists) continue;
       return std::unexpected(created.error());
     }
-    if (request.in_place() || !file->content) break;
+    if (!may_swap || !file->content) break;
     Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
     // Retry if the content has changed (false) or another process has locked the file (would_block).
@@ -145,7 +159,8 @@ HttpResponse write_file(Services& services, Call& call) {
   // The ETag of a partial or large write cannot be computed from the request, so it is read back from the file. That,
   // like a condition, needs the exclusive lock_trees(). Other writes take the shared lock_file(). lock_trees() takes
   // two paths, as a rename needs; here they are equal.
-  const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
+  const bool reads_back =
+      !control && (request->in_place() || call.request.spool || call.request.body.size() > kMaxHashedBytes);
   const Path real = real_path(services, call.context, path);
   const auto lock = reads_back || !request->conditions.empty()
                         ? services.handles.lock_trees(real, real, call.context.deadline)
@@ -154,16 +169,28 @@ HttpResponse write_file(Services& services, Call& call) {
   const auto written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
-  HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body.size()));
+  HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
   if (!call.caller.scopes.read) return response;  // a tag would let the caller test guesses at the content
   if (reads_back) {
     // The write succeeded, so a failure here only omits the header.
+    if (call.request.spool) call.context.deadline = Deadline::in_ms(services.live.request_timeout_ms);
     const auto file = read_tagged(services.fs(), call.context, path);
     if (file && !file->etag.empty()) response.headers.emplace_back("ETag", file->etag);
   } else if (!control) {
     response.headers.emplace_back("ETag", content_etag(call.request.body));
   }
   return response;
+}
+
+bool streams_upload(Services& services, const Target& target) {
+  const std::string* const text = target.parameter("path");
+  const std::string* const append = target.parameter("append");
+  const bool appends = append != nullptr && *append != "false" && *append != "0";
+  if (text == nullptr || appends || target.parameter("offset") != nullptr) return false;
+  const Result<Path> path = Path::parse(*text);
+  if (!path) return false;
+  const Result<Mount> mount = services.instance.table().mount_of(*path);
+  return mount && mount->file_system->traits().streams_writes;
 }
 
 Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,

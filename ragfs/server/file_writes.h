@@ -20,6 +20,8 @@ Path real_entry_path(Services& services, const Context& ctx, PathView path);
 
 // PUT /files: replaces the file with the request's body, appends it, or writes it at an offset.
 HttpResponse write_file(Services& services, Call& call);
+// The Route::accepts_spool of write_file(): true for a whole file on a mount that can stream it.
+bool streams_upload(Services& services, const Target& target);
 
 // Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::lock_trees().
 // Errors: those of FileSystem::remove(). With conditions also: invalid_argument for a path in a control backend;

@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/spool.h"
 #include "ragfs/bytes.h"
 #include "ragfs/error.h"
 
@@ -21,12 +22,15 @@ struct HttpRequest {
   std::string target;                                        // as received, percent-encoded
   std::vector<std::pair<std::string, std::string>> headers;  // names in lower case
   std::string body;
+  // Holds the body of an upload that is too large for memory. `body` is then empty once the request is complete.
+  std::shared_ptr<Spool> spool;
   bool http11 = true;  // false: HTTP/1.0
   bool keep_alive = true;
   uint64_t content_length = 0;  // 0 if the header is absent
   // The client sent `Expect: 100-continue` and waits for an interim response before it sends the body.
   bool expects_continue = false;
 
+  uint64_t body_bytes() const { return body.size() + (spool ? spool->size() : 0); }
   // Returns the value of the first header with this name, or nullptr.
   const std::string* header(std::string_view lower_name) const {
     for (const auto& [name, value] : headers) {

@@ -120,6 +120,8 @@ paths:
       <<: *needs_read
       parameters:
         - {$ref: '#/components/parameters/path'}
+        - {name: page_size, in: query, schema: {type: integer, minimum: 1, maximum: 9223372036854775807}}
+        - {name: continuation_token, in: query, required: false, schema: {type: string}}
       responses:
         '200':
           description: Success.
@@ -332,6 +334,8 @@ paths:
       <<: *needs_read
       parameters:
         - {$ref: '#/components/parameters/path'}
+        - {name: page_size, in: query, schema: {type: integer, minimum: 1, maximum: 9223372036854775807}}
+        - {name: continuation_token, in: query, required: false, schema: {type: string}}
       responses:
         '200':
           description: Success.
@@ -495,7 +499,7 @@ paths:
         - {$ref: '#/components/parameters/path'}
         - {name: pattern, in: query, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/show_hidden'}
-        - {name: page_size, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 1000000}}
+        - {name: page_size, in: query, schema: {type: integer, minimum: 1, maximum: 9223372036854775807}}
         - {$ref: '#/components/parameters/level_limit'}
         - {name: continuation_token, in: query, required: false, schema: {type: string}}
       responses:
@@ -513,7 +517,7 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/path'}
         - {$ref: '#/components/parameters/show_hidden'}
-        - {name: node_limit, in: query, required: false, schema: {type: integer, minimum: 0, maximum: 1000000}}
+        - {name: node_limit, in: query, schema: {type: integer, minimum: 0, maximum: 9223372036854775807}}
         - {$ref: '#/components/parameters/level_limit'}
       responses:
         '200':
@@ -1469,6 +1473,7 @@ components:
       required: [files]
       properties:
         files: {type: array, items: {$ref: '#/components/schemas/FileInfo'}}
+        next_token: {type: [string, 'null'], description: Only with page_size; null on the last page.}
     Line:
       type: object
       additionalProperties: false

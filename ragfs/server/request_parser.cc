@@ -22,7 +22,6 @@ std::string lower(string_view text) {
 
 ParseError to_parse_error(const error_code& ec) {
   if (ec == http::error::header_limit) return {431, "the request header is too large"};
-  if (ec == http::error::body_limit) return {413, "the request body is too large"};
   return {400, "malformed request: " + ec.message()};
 }
 
@@ -32,7 +31,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
  public:
   explicit Beast(const RequestLimits& limits) : limits_(limits) {
     header_limit(limits.header_bytes);
-    body_limit(limits.body_bytes);
+    body_limit(UINT64_MAX);
     eager(true);  // put() continues into the body instead of returning after the header
   }
 

@@ -3,6 +3,7 @@
 // To prevent request smuggling, it rejects messages that two programs could interpret differently: both Content-Length
 // and Transfer-Encoding, a transfer coding other than "chunked", a repeated Host or Content-Length, and control bytes
 // in a header.
+// The caller limits the size of the body.
 // Thread-safety: not synchronized.
 #pragma once
 
@@ -17,7 +18,6 @@ namespace ragfs::server {
 struct RequestLimits {
   uint32_t header_bytes = 16 << 10;
   uint32_t header_count = 100;
-  uint64_t body_bytes = 64ULL << 20;
 };
 
 // The status and message to send before closing the connection.

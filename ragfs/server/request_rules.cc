@@ -158,7 +158,6 @@ std::optional<HttpResponse> RequestRules::check_header(const HttpRequest& reques
     }
   }
   if (auto rejection = check_header_fields(request)) return rejection;
-  if (auto rejection = check_body_size(request, request.content_length)) return rejection;
   // The handler checks the path too, but only after the body has been buffered.
   if (takes_bytes_ && is_listed(parameters_, "path")) {
     const std::string* text = target.parameter("path");

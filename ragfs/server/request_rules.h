@@ -20,7 +20,7 @@ class RequestRules {
   // One entry per route of `router`, in the same order. A route without a description accepts no input.
   static std::vector<RequestRules> for_routes(const Router& router);
 
-  // Checks everything that is known before the body arrives. Returns the rejection, if any.
+  // Checks the parameters and header fields, before the body arrives. Returns the rejection, if any.
   std::optional<HttpResponse> check_header(const HttpRequest& request, const Target& target,
                                            const Caller& caller) const;
   // Checks the structure and field names of a JSON body. Returns the rejection, if any.
@@ -29,13 +29,14 @@ class RequestRules {
   // Returns the rejection if the route does not accept a body of `bytes`.
   std::optional<HttpResponse> check_body_size(const HttpRequest& request, uint64_t bytes) const;
 
+  bool expects_json(const HttpRequest& request) const;
+
   // True for routes whose work grows with the size of the tree or file, not with the request. Such requests may
   // occupy only a part of the worker threads.
   bool is_scan() const { return scan_; }
 
  private:
   std::optional<HttpResponse> check_header_fields(const HttpRequest& request) const;
-  bool expects_json(const HttpRequest& request) const;
 
   std::vector<std::string> parameters_;
   std::vector<std::string> headers_;  // in lower case

@@ -54,6 +54,8 @@ struct Route {
   Handler handler;
   RunOn run_on = RunOn::worker;
   FastPathHandler fast_path;  // optional; tried before `handler`
+  // Optional. Returns whether `handler` accepts the body of this request in HttpRequest::spool. Must not block.
+  std::function<bool(Services&, const Target&)> accepts_spool;
 };
 
 class Router {

@@ -13,6 +13,7 @@
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
 #include "ragfs/server/http_counters.h"
+#include "ragfs/server/spool_budget.h"
 #include "ragfs/server/worker_pool.h"
 
 namespace ragfs::server {
@@ -57,6 +58,7 @@ struct Services {
   const Admin admin{instance, &file_latency};
   std::unique_ptr<ControlSocket> control;  // set before the first request; may be null
   ConnectionTable connections{config, counters.buffered_bytes};
+  SpoolBudget spools{config.max_spooled_bytes};
   HandleTable handles;
   WorkerPool pool;
   std::atomic<bool> draining{false};       // the server is shutting down and rejects new requests

@@ -82,7 +82,7 @@ def test_large_requests_are_rejected():
         assert status_of(server.raw(get + b"A: b\r\n" * 150 + b"\r\n")) == 431, "many lines"
         huge = b"GET /" + b"a" * 40000 + b" HTTP/1.1\r\n" + HOST + b"\r\n"
         assert status_of(server.raw(huge)) == 431, "a huge target"
-        put = b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST
+        put = b"PUT /api/v1/files?path=/local/x&append=true HTTP/1.1\r\n" + HOST
         assert status_of(server.raw(put + b"Content-Length: 65537\r\n\r\n" + b"a" * 1000)) == 413, "declared size"
         chunk = b"1000\r\n" + b"a" * 4096 + b"\r\n"
         assert status_of(server.raw(put + b"Transfer-Encoding: chunked\r\n\r\n" + chunk * 20)) == 413, "chunked body"
