@@ -2,10 +2,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/spool.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/json_list_printer.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -37,27 +40,48 @@ void print_entries(Console& console, const std::vector<FileInfo>& entries, const
   }
 }
 
-void print_tree(Console& console, const std::vector<TreeEntry>& entries) {
-  // is_last[i] is true if entry i has no later sibling. The entries are in depth-first order, so a backward scan finds
-  // this out.
-  std::vector<bool> is_last(entries.size(), true);
-  std::vector<bool> has_later_sibling;  // indexed by depth
-  for (size_t i = entries.size(); i-- > 0;) {
-    const size_t depth = depth_of(entries[i].rel_path);
-    has_later_sibling.resize(depth + 1, false);
-    is_last[i] = !has_later_sibling[depth];
-    has_later_sibling[depth] = true;
+// Draws the entries of a tree. A line shows whether its entry has a later sibling, which is known only after all of
+// the entry's descendants. The lines therefore wait in a Spool, and memory holds one bit for each.
+class TreeDrawing {
+ public:
+  // Entries arrive in depth-first order. Returns false after a failure, which print() reports.
+  bool add(size_t depth, std::string_view name) {
+    if (depth < latest_.size()) is_last_[latest_[depth]] = false;
+    latest_.resize(depth + 1);
+    latest_[depth] = is_last_.size();
+    is_last_.push_back(true);
+    status_ = records_.append(fmt::format("{} {}{}", depth, name, '\0'));
+    return status_.has_value();
   }
-  std::vector<bool> ancestor_is_last;
-  for (size_t i = 0; i < entries.size() && !console.out_closed(); ++i) {
-    const size_t depth = depth_of(entries[i].rel_path);
-    ancestor_is_last.resize(depth);
+
+  Result<void> print(Console& console) const {
+    constexpr uint64_t kReadBytes = 256 << 10;  // more than any record
+    if (!status_) return status_;
     std::string prefix;
-    for (const bool last : ancestor_is_last) prefix += last ? "    " : "|   ";
-    console.line(prefix + (is_last[i] ? "`-- " : "|-- ") + display_name(console, entries[i].info));
-    ancestor_is_last.push_back(is_last[i]);
+    size_t index = 0;
+    for (uint64_t offset = 0; offset < records_.size() && !console.out_closed();) {
+      const Result<Bytes> part = records_.read(offset, kReadBytes);
+      if (!part) return std::unexpected(part.error());
+      std::string_view text = part->view();
+      for (size_t end = 0; (end = text.find('\0')) != std::string_view::npos; text.remove_prefix(end + 1)) {
+        size_t depth = 0;
+        const char* const name = std::from_chars(text.data(), text.data() + end, depth).ptr + 1;
+        const bool last = is_last_[index++];
+        prefix.resize(depth * 4);
+        console.line(prefix + (last ? "`-- " : "|-- ") + name);
+        prefix += last ? "    " : "|   ";
+        offset += end + 1;
+      }
+    }
+    return {};
   }
-}
+
+ private:
+  Spool records_;  // "DEPTH NAME\0" for each entry
+  Result<void> status_;
+  std::vector<bool> is_last_;
+  std::vector<size_t> latest_;  // for each depth up to the current one: the index of its latest entry
+};
 
 }  // namespace
 
@@ -108,32 +132,34 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
     request.level_limit = options.levels;
     ExitCode code = ExitCode::ok;
     request.on_unreadable = report_skipped(session, "tree", code);
-    auto entries = instance.fs().tree(context, path, request);
-    if (!entries) return report_path_error(session, "tree", path, entries.error());
-    const bool truncated = truncate_to_limit(session, "tree", "--limit", options.limit, *entries);
-    const auto directories = static_cast<uint64_t>(
-        std::count_if(entries->begin(), entries->end(), [](const TreeEntry& entry) { return entry.info.is_dir(); }));
     Console& console = session.console();
-    if (!console.json()) {
-      console.line(console.styled(Style::directory, console.name(path.text())));
-      print_tree(console, *entries);
-      console.line(fmt::format("\n{}, {}", format_quantity(directories, "directory", "directories"),
-                               format_quantity(entries->size() - directories, "file", "files")));
-      return code;
-    }
-    JsonArrayBuffer list;
-    for (const TreeEntry& entry : *entries) {
+    JsonListPrinter list(console, json_with_name("path", path.text()), "entries");
+    TreeDrawing drawing;
+    uint64_t directories = 0;
+    uint64_t files = 0;
+    bool truncated = false;
+    request.on_entry = [&](TreeEntry&& entry) {
+      truncated = directories + files == options.limit;
+      if (truncated) return false;
+      ++(entry.info.is_dir() ? directories : files);
+      if (!console.json()) return drawing.add(depth_of(entry.rel_path), display_name(console, entry.info));
       Json item = json_with_name("path", entry.path);
       add_name(item, "rel_path", entry.rel_path);
       add_file_info(item, entry.info);
-      list.add(json_text(std::move(item)));
+      list.add(std::move(item));
+      return !console.out_closed();
+    };
+    const auto walked = instance.fs().tree(context, path, request);
+    if (!walked) return report_path_error(session, "tree", path, walked.error());
+    if (console.json()) {
+      list.finish({{"directories", directories}, {"files", files}, {"more", truncated}});
+      return code;
     }
-    Json json = json_with_name("path", path.text());
-    json["directories"] = directories;
-    json["files"] = entries->size() - directories;
-    json["more"] = truncated;
-    json["entries"] = Json::array();
-    console.print_json(std::move(json), "entries", std::move(list));
+    if (truncated) console.warn("tree", "output is truncated; raise --limit");
+    console.line(console.styled(Style::directory, console.name(path.text())));
+    if (const Result<void> printed = drawing.print(console); !printed) return console.report("tree", printed.error());
+    console.line(fmt::format("\n{}, {}", format_quantity(directories, "directory", "directories"),
+                             format_quantity(files, "file", "files")));
     return code;
   });
 }
@@ -174,31 +200,30 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
     request.page_size = options.limit;
     ExitCode code = ExitCode::ok;
     request.on_unreadable = report_skipped(session, "glob", code);
-    const auto page = instance.fs().glob(context, path, options.pattern, request);
-    if (!page) return report_path_error(session, "glob", path, page.error());
     Console& console = session.console();
-    if (console.json()) {
-      JsonArrayBuffer list;
-      for (const GlobEntry& entry : page->entries) {
+    Json first = json_with_name("path", path.text());
+    add_name(first, "pattern", options.pattern);
+    JsonListPrinter list(console, std::move(first), "entries");
+    bool found = false;
+    request.on_entry = [&](GlobEntry&& entry) {
+      found = true;
+      if (console.json()) {
         Json item = json_with_name("path", entry.path);
         add_name(item, "rel_path", entry.rel_path);
         add_name(item, "name", entry.name);
         item["kind"] = entry.is_dir ? "directory" : "file";
-        list.add(json_text(std::move(item)));
-      }
-      Json json = json_with_name("path", path.text());
-      add_name(json, "pattern", options.pattern);
-      json["entries"] = Json::array();
-      json["more"] = !page->next_token.empty();
-      console.print_json(std::move(json), "entries", std::move(list));
-    } else {
-      for (const GlobEntry& entry : page->entries) {
-        if (console.out_closed()) break;
+        list.add(std::move(item));
+      } else {
         console.line(console.styled(entry.is_dir ? Style::directory : Style::plain, console.name(entry.path)));
       }
-      if (!page->next_token.empty()) console.warn("glob", "output is truncated; raise --limit");
-    }
-    return first_failure(code, page->entries.empty() ? ExitCode::negative : ExitCode::ok);
+      return !console.out_closed();
+    };
+    const auto page = instance.fs().glob(context, path, options.pattern, request);
+    if (!page) return report_path_error(session, "glob", path, page.error());
+    const bool truncated = !page->next_token.empty();
+    if (console.json()) list.finish({{"more", truncated}});
+    if (truncated && !console.json()) console.warn("glob", "output is truncated; raise --limit");
+    return first_failure(code, found ? ExitCode::ok : ExitCode::negative);
   });
 }
 

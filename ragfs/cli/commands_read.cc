@@ -4,13 +4,18 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/chunk_reader.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/json_list_printer.h"
 #include "ragfs/cli/text.h"
-#include "ragfs/fs/line_search.h"
 
 namespace ragfs::cli {
 namespace {
+
+// A batch of `cat` holds only files up to kCatBatchedBytes. A range above kCatChunkBytes is read in chunks.
+constexpr uint64_t kCatBatchedBytes = 2 << 20;
+constexpr uint64_t kCatChunkBytes = 16 << 20;
 
 Json context_lines_json(const std::vector<GrepLine>& lines) {
   Json list = Json::array();
@@ -73,6 +78,26 @@ class MatchPrinter {
   std::vector<GrepLine> pending_;
 };
 
+// Returns how many bytes of a file `options` select; 0 if that is unknown.
+uint64_t selected_bytes(const Result<FileInfo>& info, const CatOptions& options) {
+  if (!info || info->is_dir()) return 0;
+  const uint64_t rest = info->size - std::min(info->size, options.offset);
+  return options.size == 0 ? rest : std::min(rest, options.size);
+}
+
+ExitCode print_chunks(Session& session, Instance& instance, PathView path, const CatOptions& options) {
+  Context context;
+  ChunkReader reader(instance, context, path, kCatChunkBytes, options.offset, options.size);
+  while (!session.console().out_closed()) {
+    context = session.context();  // the timeout excludes the wait for standard output
+    const Result<Bytes> chunk = reader.next();
+    if (!chunk) return report_path_error(session, "cat", path, chunk.error());
+    if (chunk->empty()) break;
+    session.console().out(chunk->view());
+  }
+  return ExitCode::ok;
+}
+
 }  // namespace
 
 ExitCode run_cat(Session& session, const CatOptions& options) {
@@ -80,17 +105,27 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
   JsonArrayBuffer files;
   const bool whole_file = options.offset == 0 && options.size == 0;
   const auto print_batch = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
-    ExitCode code = ExitCode::ok;
-    std::vector<Result<Bytes>> contents;
-    if (whole_file) {
-      contents = instance.fs().read_many(context, paths);
-    } else {
-      for (const PathView path : paths) {
-        contents.push_back(instance.fs().read(context, path, options.offset, options.size));
-      }
+    // A failed stat counts as a small file, whose read reports the error. --json needs each file whole.
+    std::vector<uint64_t> sizes(paths.size(), 0);
+    if (!console.json()) {
+      std::ranges::transform(instance.fs().stat_many(context, paths), sizes.begin(),
+                             [&](const Result<FileInfo>& info) { return selected_bytes(info, options); });
     }
-    for (size_t i = 0; i < contents.size(); ++i) {
-      const Result<Bytes>& data = contents[i];
+    const auto is_batched = [&](size_t i) { return whole_file && sizes[i] <= kCatBatchedBytes; };
+    std::vector<PathView> batch;
+    for (size_t i = 0; i < paths.size(); ++i) {
+      if (is_batched(i)) batch.push_back(paths[i]);
+    }
+    std::vector<Result<Bytes>> contents = instance.fs().read_many(context, batch);
+    ExitCode code = ExitCode::ok;
+    for (size_t i = 0, next = 0; i < paths.size(); ++i) {
+      if (sizes[i] > kCatChunkBytes) {
+        code = first_failure(code, print_chunks(session, instance, paths[i], options));
+        continue;
+      }
+      const Result<Bytes> data = is_batched(i)
+                                     ? std::move(contents[next++])
+                                     : instance.fs().read(session.context(), paths[i], options.offset, options.size);
       if (!data) {
         code = first_failure(code, report_path_error(session, "cat", paths[i], data.error()));
       } else if (console.json()) {
@@ -130,7 +165,9 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     ExitCode unreadable_code = ExitCode::ok;
     request.on_unreadable = report_skipped(session, "grep", unreadable_code);
     MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
-    JsonArrayBuffer matches;
+    Json first = json_with_name("path", path.text());
+    add_name(first, "pattern", options.pattern);
+    JsonListPrinter matches(console, std::move(first), "matches");
     uint64_t count = 0;
     const auto result = instance.fs().grep(context, path, request, [&](GrepMatch&& match) {
       ++count;
@@ -144,20 +181,11 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       add_name(item, "content", match.content);
       if (request.before_context > 0) item["before"] = context_lines_json(match.before);
       if (request.after_context > 0) item["after"] = context_lines_json(match.after);
-      matches.add(json_text(std::move(item)));
-      return matches.size_bytes() <= kMaxCollectedMatchBytes;
+      matches.add(std::move(item));
+      return !console.out_closed();
     });
     if (!result) return report_path_error(session, "grep", path, result.error());
-    if (matches.size_bytes() > kMaxCollectedMatchBytes) {
-      return console.report("grep", ErrorCode::too_large, "the matches exceed 256 MiB; use --limit, or omit --json");
-    }
-    if (console.json()) {
-      Json json = json_with_name("path", path.text());
-      add_name(json, "pattern", options.pattern);
-      json["matches"] = Json::array();
-      json["count"] = count;
-      console.print_json(std::move(json), "matches", std::move(matches));
-    }
+    if (console.json()) matches.finish({{"count", count}});
     if (count == options.limit && !console.json()) {
       console.warn("grep", "stopped at --limit; there may be more matches");
     }

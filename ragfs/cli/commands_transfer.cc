@@ -10,6 +10,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/chunk_reader.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/host_directory.h"
@@ -24,50 +25,6 @@ namespace {
 // Some backends store whole seconds, so a file that is this recent can change again and keep its modification time.
 constexpr int64_t kRecentChangeNs = 2'000'000'000;
 constexpr std::string_view kControlMountReason = "its files are commands or status, not data";
-
-// Reads a file of the tree in chunks, and checks that they all belong to one version of it.
-class ChunkReader {
- public:
-  ChunkReader(Instance& instance, const Context& context, PathView path)
-      : fs_(instance.fs()), context_(context), path_(path), whole_(instance.reads_whole(path)) {}
-
-  // Returns the next chunk, which is empty at the end. Errors: those of read(); io if the file has changed.
-  Result<Bytes> next() {
-    if (ended_) return Bytes();
-    ended_ = whole_;
-    if (whole_) return fs_.read(context_, path_, 0, 0);
-    if (offset_ == 0) version_ = fs_.version(context_, path_);
-    if (!version_) return std::unexpected(version_.error());
-    Result<Bytes> chunk = fs_.read(context_, path_, offset_, kCopyBatchBytes);
-    if (!chunk) return chunk;
-    offset_ += chunk->size();
-    ended_ = chunk->size() < kCopyBatchBytes;
-    if (!ended_) return chunk;
-    const Result<std::string> version = fs_.version(context_, path_);
-    if (!version) return std::unexpected(version.error());
-    if (*version != *version_) return fail(ErrorCode::io, fmt::format("{}: changed while it was copied", path_.text()));
-    return chunk;
-  }
-
-  // Reads to the end, or to the first difference. A file that cannot be read differs.
-  bool equals(std::string_view content) {
-    while (true) {
-      const Result<Bytes> chunk = next();
-      if (!chunk || !content.starts_with(chunk->view())) return false;
-      if (chunk->empty()) return content.empty();
-      content.remove_prefix(chunk->size());
-    }
-  }
-
- private:
-  FileSystem& fs_;
-  const Context& context_;
-  const PathView path_;
-  const bool whole_;
-  Result<std::string> version_;
-  uint64_t offset_ = 0;
-  bool ended_ = false;
-};
 
 bool has_same_size(const CopyEntry& file) { return file.existing && file.existing->size == file.info.size; }
 bool is_large(const CopyEntry& file) { return file.info.size > kCopyBatchBytes; }
@@ -113,7 +70,7 @@ class Importer final : public Copier {
       Result<HostFile> source = host_.read(file.from);
       bool finished = false;
       if (has_same_size(file) && is_large(file)) {
-        finished = source && ChunkReader(instance_, context_, file.to).equals(source->content.view());
+        finished = source && ChunkReader(instance_, context_, file.to, kCopyBatchBytes).equals(source->content.view());
       } else if (has_same_size(file)) {
         const Result<Bytes>& content = *next_stored++;
         finished = source && content && *content == source->content;
@@ -201,11 +158,11 @@ class Exporter final : public Copier {
   Result<CopiedFile> copy_large(const CopyEntry& file, int64_t start_ns) const {
     if (has_same_size(file)) {
       const Result<HostFile> existing = host_.read(file.to);
-      if (existing && ChunkReader(instance_, context_, file.from).equals(existing->content.view())) {
+      if (existing && ChunkReader(instance_, context_, file.from, kCopyBatchBytes).equals(existing->content.view())) {
         return CopiedFile{.skipped = true};
       }
     }
-    ChunkReader reader(instance_, context_, file.from);
+    ChunkReader reader(instance_, context_, file.from, kCopyBatchBytes);
     return write(file, start_ns, [&] { return reader.next(); });
   }
 

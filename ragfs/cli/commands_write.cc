@@ -1,50 +1,101 @@
 // The `write`, `mkdir`, `touch` and `rm` commands.
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/backends/local/local_status.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/fs/data_source.h"
 
 namespace ragfs::cli {
 namespace {
 
-// A write takes the whole content in one call, so the input must fit in memory.
+// The limit of an input that the backend needs in memory: for an append, an offset, or a backend that cannot stream.
 constexpr uint64_t kMaxInputBytes = 2ULL << 30;
+// Any other input is streamed above this size.
+constexpr uint64_t kMaxUnstreamedBytes = 16 << 20;
 
-Result<std::string> read_all(int fd, const std::string& source_name) {
-  std::string text;
-  std::string buffer(1 << 20, '\0');
-  for (;;) {
-    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return fail(ErrorCode::io, fmt::format("{}: {}", source_name, std::strerror(errno)), errno);
-    if (n == 0) return text;
-    text.append(buffer.data(), static_cast<size_t>(n));
-    if (text.size() > kMaxInputBytes) {
-      return fail(ErrorCode::too_large,
-                  fmt::format("{}: input is larger than {}", source_name, format_bytes(kMaxInputBytes)));
+// The content to write. All of it is available before the write begins, so a slow pipe holds no lock.
+class WriteInput {
+ public:
+  // `may_stream`: the result may be a source() instead of text().
+  Result<void> load(const WriteOptions& options, bool in_shell, bool may_stream) {
+    if (options.text) {
+      text_ = *options.text;
+      return {};
     }
+    if (!options.from_file.empty()) {
+      name_ = options.from_file;
+      fd_ = ::open(name_.c_str(), O_RDONLY | O_CLOEXEC);
+      if (fd_ < 0) return input_error(errno);
+      opened_ = OwnedFd(PosixFiles::system(), fd_);
+    } else if (in_shell) {
+      return fail(ErrorCode::invalid_argument, "TEXT or --from FILE is required inside `ragfs shell`");
+    }
+    const bool is_large_file = ::fstat(fd_, &status_) == 0 && S_ISREG(status_.st_mode) &&
+                               static_cast<uint64_t>(status_.st_size) > kMaxUnstreamedBytes;
+    if (!may_stream || !is_large_file || ::lseek(fd_, 0, SEEK_CUR) != 0) return read_all(may_stream);
+    ::lseek(fd_, 0, SEEK_END);  // as if it had been read
+    source_ = {static_cast<uint64_t>(status_.st_size),
+               [this](uint64_t offset, uint64_t size) { return read_unchanged(offset, size); }};
+    return {};
   }
-}
 
-Result<std::string> read_input(const WriteOptions& options, bool in_shell) {
-  if (options.text) return *options.text;
-  if (options.from_file.empty()) {
-    if (in_shell) return fail(ErrorCode::invalid_argument, "TEXT or --from FILE is required inside `ragfs shell`");
-    return read_all(STDIN_FILENO, "standard input");
+  std::string_view text() const { return text_; }
+  // Returns nullptr if the content is text(). The result refers to this object.
+  const DataSource* source() const { return source_.read ? &source_ : nullptr; }
+
+ private:
+  std::unexpected<Error> input_error(int error_number) const {
+    return fail(ErrorCode::io, fmt::format("{}: {}", name_, std::strerror(error_number)), error_number);
   }
-  const int fd = ::open(options.from_file.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return fail(ErrorCode::io, fmt::format("{}: {}", options.from_file, std::strerror(errno)), errno);
-  auto text = read_all(fd, options.from_file);
-  ::close(fd);
-  return text;
-}
+
+  Result<void> read_all(bool may_stream) {
+    std::string buffer(1 << 20, '\0');
+    for (;;) {
+      const ssize_t n = ::read(fd_, buffer.data(), buffer.size());
+      if (n < 0 && errno == EINTR) continue;
+      if (n < 0) return input_error(errno);
+      if (n == 0) break;
+      text_.append(buffer.data(), static_cast<size_t>(n));
+      if (may_stream && (spool_.size() > 0 || text_.size() > kMaxUnstreamedBytes)) {
+        if (Result<void> appended = spool_.append(text_); !appended) return appended;
+        text_.clear();
+      }
+      if (text_.size() > kMaxInputBytes) {
+        return fail(ErrorCode::too_large,
+                    fmt::format("{}: input is larger than {}", name_, format_bytes(kMaxInputBytes)));
+      }
+    }
+    if (spool_.size() > 0) source_ = source_of(spool_);
+    return {};
+  }
+
+  Result<Bytes> read_unchanged(uint64_t offset, uint64_t size) const {
+    ByteBuffer buffer(size);
+    const ssize_t n = pread_fully(PosixFiles::system(), fd_, buffer.data(), size, static_cast<off_t>(offset));
+    if (n < 0) return input_error(static_cast<int>(-n));
+    struct stat after = {};
+    if (::fstat(fd_, &after) != 0) return input_error(errno);
+    if (static_cast<uint64_t>(n) == size && same_state(status_, after)) return std::move(buffer).take(size);
+    return fail(ErrorCode::io, fmt::format("{}: changed while it was read; repeat the command", name_));
+  }
+
+  std::string name_ = "standard input";
+  int fd_ = STDIN_FILENO;
+  OwnedFd opened_;
+  struct stat status_ = {};
+  std::string text_;
+  Spool spool_;
+  DataSource source_;
+};
 
 // Creates the file if it is missing, like `>>`. If two processes race to create it, the loser appends, so no data is
 // lost.
@@ -56,13 +107,17 @@ Result<WriteResult> append(FileSystem& fs, const Context& context, PathView path
   return fs.write(context, path, data, 0, WriteFlag::append);
 }
 
-Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, PathView path, std::string_view data,
+Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, PathView path, const WriteInput& input,
                                        const WriteOptions& options) {
   if (options.parents) {
     if (auto created = fs.ensure_parent_dirs(context, path, kDefaultDirMode); !created) {
       return std::unexpected(created.error());
     }
   }
+  if (const DataSource* const source = input.source()) {
+    return fs.write_from(context, path, *source, options.create_new ? WriteFlag::create_new : WriteFlag::create);
+  }
+  const std::string_view data = input.text();
   if (options.append) return append(fs, context, path, data);
   if (options.create_new) return fs.write(context, path, data, 0, WriteFlag::create_new);
   if (options.offset) return fs.write(context, path, data, *options.offset, WriteFlag::none);
@@ -93,10 +148,14 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
     return console.report("write", ErrorCode::invalid_argument, "use TEXT or --from FILE, not both");
   }
   return with_path(session, "write", options.path, [&](Instance& instance, const Context&, PathView path) {
-    const auto data = read_input(options, session.in_shell());
-    if (!data) return console.report("write", data.error());
+    const Result<Mount> mount = instance.table().mount_of(path);
+    const bool may_stream = mount && mount->file_system->traits().streams_writes && !options.append && !options.offset;
+    WriteInput input;
+    if (const Result<void> loaded = input.load(options, session.in_shell(), may_stream); !loaded) {
+      return console.report("write", loaded.error());
+    }
     const Context context = session.context();  // the timeout excludes the wait for standard input
-    const auto result = write_with_options(instance.fs(), context, path, *data, options);
+    const auto result = write_with_options(instance.fs(), context, path, input, options);
     if (!result) return report_path_error(session, "write", path, result.error());
     if (console.json()) {
       Json json = json_with_name("written", path.text());

@@ -51,7 +51,7 @@ TEST_F(CacheCommands, StatsCountMissThenHit) {
   EXPECT_EQ(stats["counters"]["file_hit"], 2);
   EXPECT_EQ(stats["provider_metrics"]["dram_objects"], 1);
   const Outcome plain = shell("cat /d/f.md\ncat /d/f.md\ncache stats\n");
-  EXPECT_TRUE(contains(plain.out, "hit rate    50.0% (1 of 2)")) << plain.out;
+  EXPECT_TRUE(contains(plain.out, "hit rate    50.0% (2 of 4)")) << plain.out;  // cat also calls stat()
 }
 
 TEST_F(CacheCommands, OffBypassesCacheAndOnRestoresIt) {
