@@ -64,6 +64,7 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
   traits_.is_unlistable = [codec = codec_](PathView path) {
     return !codec.file_key(path) || !is_valid_utf8(path.text());
   };
+  traits_.streams_writes = true;
   traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_include_versions = true;
   traits_.late_apply_bound_ms = kLateApplyMs;
