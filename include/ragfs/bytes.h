@@ -42,7 +42,7 @@ class BytesOwner {
   }
   uint32_t refs() const noexcept { return refs_.load(std::memory_order_relaxed); }
 
-  // One word that stays with the buffer, initially 0. The cache stores the sequence number of its last validation here.
+  // One word that stays with the buffer, initially 0. The cache stores the log position of its last validation here.
   std::atomic<uint64_t>& user_data() noexcept { return user_data_; }
 
  protected:

@@ -1,6 +1,5 @@
 // Clock: the source of time for timeouts, expiry and measurements. Tests substitute a ManualClock.
 //
-// It is unrelated to the cache's sequence numbers, which count mutations.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 

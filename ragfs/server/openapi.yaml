@@ -1063,7 +1063,7 @@ paths:
   /api/v1/cache/flush:
     post:
       operationId: flushCache
-      summary: Invalidate all cached entries, without waiting for the next epoch.
+      summary: Invalidate all cached entries, like /api/v1/cache/new-epoch.
       <<: *needs_admin
       responses:
         '200': *message

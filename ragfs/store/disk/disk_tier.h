@@ -57,7 +57,7 @@ class DiskTier {
 
   // Deletes all records of `hash` up to and including `generation`. If such a record may be on disk, also logs a
   // tombstone and waits for it. Returns false if the tombstone is not written by the deadline. A crash could then bring
-  // the record back. That is safe, because a crash changes the incarnation, and the cache then begins a new epoch.
+  // the record back. That is safe, because the cache revalidates all entries after a restart.
   bool erase(uint64_t hash, uint64_t generation, Deadline deadline);
 
   // Physically removes all keys that start with one of `prefixes`, including records that were already deleted. Every

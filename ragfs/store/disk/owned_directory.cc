@@ -79,7 +79,7 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   opened.owner_.boot_hash = boot_hash();  // informational; recovery does not use it
   opened.owner_.clean = 0;
   ++opened.owner_.start_number;  // puts the generations of this run above those of earlier runs
-  // An unclean shutdown may have lost tombstones. A new incarnation makes the cache begin a new epoch.
+  // An unclean shutdown may have lost tombstones.
   if (!opened.was_clean_) opened.owner_.incarnation = random_id();
   return opened;
 }

@@ -4,8 +4,8 @@
 // previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
 // There are two random IDs (OwnerRecord). `store` ties buckets and tombstones to this directory. `incarnation` changes
-// whenever tombstones may have been lost, as after an unclean shutdown. Deleted objects could then reappear, so a new
-// incarnation makes the cache begin a new epoch.
+// whenever tombstones may have been lost, as after an unclean shutdown. Deleted objects could then reappear, so
+// OpenViking's provider library ignores the objects of another incarnation.
 //
 // Thread-safety: one thread at a time.
 #pragma once
