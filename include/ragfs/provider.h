@@ -56,7 +56,6 @@ struct PutOptions {
   int64_t ttl_ms = 0;       // time to live; 0 = no expiry
   bool preferred = false;   // hint: evict last (.abstract.md, .overview.md, listings)
   bool prefetched = false;  // hint: it should not evict an object that has been read
-  uint64_t user_data = 0;   // initial value of Bytes::user_data(), for providers with `zero_copy`
 
   bool expires() const { return ttl_ms > 0 && ttl_ms < kMaxTtlMs; }
 };

@@ -77,8 +77,7 @@ MemoryTier::Item EmbeddedProvider::item_for(const CacheKey& key, const ValuePart
           .tail = value.payload,
           .options = {.expires_at_ns = options.expires() ? clock_.monotonic_ns() + options.ttl_ms * 1'000'000 : 0,
                       .preferred = options.preferred,
-                      .prefetched = options.prefetched,
-                      .user_data = options.user_data}};
+                      .prefetched = options.prefetched}};
 }
 
 void EmbeddedProvider::prefetch(uint64_t key_hash) const noexcept { memory_->prefetch(key_hash); }

@@ -212,7 +212,7 @@ Entry* MemoryTier::make_entry(const Item& item) {
                                    expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
   entry->set_state((item.options.preferred ? Entry::kPreferred : 0) |
                    (item.options.prefetched ? Entry::kProbation : 0));
-  entry->user_data().store(item.options.user_data, std::memory_order_relaxed);
+  entry->user_data().store(0, std::memory_order_relaxed);
   copy_value(entry, item);
   return entry;
 }

@@ -76,7 +76,6 @@ class MemoryTier {
     int64_t expires_at_ns = 0;  // monotonic time, 1 ms resolution; not extended by hits; 0 = never
     bool preferred = false;     // evicted later than other objects
     bool prefetched = false;    // evicted early unless it gets a hit (probation; see s3_fifo.h)
-    uint64_t user_data = 0;     // initial value of the object's Bytes::user_data()
   };
   // The views need to be valid only during the call. The value is `head` followed by `tail`.
   struct Item {
