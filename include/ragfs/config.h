@@ -118,10 +118,10 @@ struct NegativeConfig {
 
 // Background reads of objects that are likely to be requested next.
 struct PrefetchSection {
-  bool enabled = false;
-  int64_t concurrency = 2;
+  std::optional<bool> enabled;
+  int64_t concurrency = 32;
   int64_t queue_limit = 256;
-  int64_t max_objects = 16;
+  int64_t max_objects = 64;
   int64_t cooldown_ms = 2000;
   int64_t busy_reads_per_second = 20'000;
   uint64_t bytes_per_second = 32ULL << 20;
