@@ -245,10 +245,6 @@ TEST_F(EpochPolicy, ARecordThatCannotBeWrittenGrantsNoLease) {
   EXPECT_EQ(read(make_record_log_source(alone)).mode, CoordinationMode::host);
 
   store->swap_error.reset();
-  RecordLogOptions read_only = options(host_a);
-  read_only.read_only = true;
-  EXPECT_TRUE(renew(make_record_log_source(read_only)).reason.contains("read-only"));
-  EXPECT_EQ(store->bytes, "");
   clock.advance_ms(60'000);
   EXPECT_EQ(renew(a).mode, CoordinationMode::host);
 

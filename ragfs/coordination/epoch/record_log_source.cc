@@ -145,7 +145,7 @@ class RecordLogSource final : public LogSource {
     if (seen_.version.empty()) {
       EpochRecord first = new_record(/*failures=*/0);
       first.pending = has_seen_record_;  // leases on a deleted record may still be running
-      if (!options_.read_only) logs_.name_own_log(first, deadline);
+      logs_.name_own_log(first, deadline);
       return first;
     }
     // A damaged record is treated like one that names a log which this node cannot use.
@@ -158,7 +158,7 @@ class RecordLogSource final : public LogSource {
     }
     if (grant.may_write) return need == LogNeed::background ? propose_improvement(current, deadline) : std::nullopt;
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
-    const bool replaces_abandoned_log = need == LogNeed::background && failures == 0 && !options_.read_only &&
+    const bool replaces_abandoned_log = need == LogNeed::background && failures == 0 &&
                                         now_ns() >= seen_.first_seen_ns + kReplaceAbandonedLogNs &&
                                         logs_.may_be_abandoned(current);
     if (need != LogNeed::write && !logs_.has_lost_log(current) && !replaces_abandoned_log) return std::nullopt;
@@ -175,7 +175,7 @@ class RecordLogSource final : public LogSource {
     // A node compares its setting only once, so that nodes with different settings do not alternate.
     const bool changes_lease = current.log == LogKind::redis && !std::exchange(has_compared_read_lease_, true) &&
                                current.read_lease_ms != options_.read_lease_ms;
-    if (options_.read_only || (!retries_log && !changes_lease) || now_ns() < next_own_log_ns_) return std::nullopt;
+    if ((!retries_log && !changes_lease) || now_ns() < next_own_log_ns_) return std::nullopt;
     EpochRecord next = new_record(changes_lease && age_s(current) >= kStableLogS ? 0 : current.failures);
     if (logs_.name_own_log(next, deadline)) return next;
     next_own_log_ns_ = now_ns() + kRetryOwnLogNs;
@@ -199,9 +199,7 @@ class RecordLogSource final : public LogSource {
   // Returns false, and sets swap_error_, after an error. Losing to another node is no error. `attempt` counts from 1.
   bool swap(const EpochRecord& next, int attempt, Deadline deadline) {
     Result<bool> swapped;
-    if (options_.read_only) {
-      swapped = fail(ErrorCode::read_only, "the mount is read-only");
-    } else if (attempt > kMaxSwapsPerAcquire) {
+    if (attempt > kMaxSwapsPerAcquire) {
       swapped = fail(ErrorCode::would_block, "too many conflicts with other processes");
     } else {
       swapped = options_.store->swap_epoch(seen_.version, encode_epoch_record(next), deadline);

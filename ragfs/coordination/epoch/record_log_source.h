@@ -21,7 +21,6 @@ struct RecordLogOptions {
   std::function<Result<std::shared_ptr<InvalidationLog>>(std::string_view id, Deadline)> open_redis;
   int64_t read_lease_ms = 10;  // proposed by this node; the record's value counts
   bool single_host = false;    // use the ring if the record is missing and cannot be created
-  bool read_only = false;      // never write the record
   const Clock* clock = &boot_clock();
 };
 
