@@ -13,7 +13,7 @@ import pytest
 
 from fake_models import FakeModels
 from hosts import Host
-from openviking_environment import Environment
+from openviking_environment import Environment, site_packages
 from openviking_server import Api, Server, poll, s3_storage
 from s3_test import KEY, SECRET, minio, responds  # noqa: F401 (a fixture)
 from support import BUILD, reserved_port, run
@@ -21,6 +21,8 @@ from support import BUILD, reserved_port, run
 pytestmark = pytest.mark.full
 
 CLIENTS = 3
+# uvicorn kills a worker that misses a ping for 5 s, which happens on a busy machine.
+NO_PINGS = "import uvicorn.supervisors.multiprocess as m; m.Process.is_alive = lambda p, **_: p.process.is_alive()\n"
 
 
 class Deployment:
@@ -57,6 +59,7 @@ class Chat:
     """Clients that add messages to one session through a load balancer, which never repeats a request.
 
     After each message, a client reads the session from the next server. It must have all acknowledged messages.
+    It then reads a second session, which does not change and should therefore be cached.
     """
 
     def __init__(self, servers: list[Api]):
@@ -64,6 +67,7 @@ class Chat:
         self._lock, self._active, self._turns = threading.Lock(), collections.Counter(), itertools.count()
         self._is_running = True
         servers[0].call("POST", "sessions", {"session_id": "chat"})
+        servers[0].call("POST", "sessions/quiet/messages", {"role": "user", "content": "unchanged"})
         self._pool = ThreadPoolExecutor(CLIENTS)
         self._clients = [self._pool.submit(self._talk, number) for number in range(CLIENTS)]
 
@@ -103,8 +107,9 @@ class Chat:
             with self._lock:
                 self._active[server] -= 1
 
-    def _messages(self) -> list[str]:
-        return [message["parts"][0]["text"] for message in self._call("GET", "sessions/chat/context")["messages"]]
+    def _messages(self, session: str = "chat") -> list[str]:
+        context = self._call("GET", f"sessions/{session}/context")
+        return [message["parts"][0]["text"] for message in context["messages"]]
 
     def _talk(self, client: int) -> None:
         for number in itertools.takewhile(lambda _: self._is_running, itertools.count()):
@@ -112,6 +117,7 @@ class Chat:
             self.acknowledged.append(f"{client}.{number}")
             expected = set(self.acknowledged)
             assert expected - set(self._messages()) == set()
+            assert self._messages("quiet") == ["unchanged"]
 
 
 def caching_processes(server: Server, mode: str) -> set[int]:
@@ -128,14 +134,16 @@ def stop(server: Server) -> None:
 
 
 def test_four_workers(deployment):
+    (site_packages(deployment.environment.folder) / "without_pings.pth").write_text(NO_PINGS)
     server = deployment.server({})
     server.start()  # OpenViking's workers would race to create the vector collection
     stop(server)
     server.start("--workers", "4")
     poll(lambda: server.log().count("session manager") >= 4, "all workers")
     with Chat([server]) as chat:
-        chat.advance(60, until=lambda: len(caching_processes(server, "host")) == 4)
+        chat.advance(40, until=lambda: len(caching_processes(server, "host")) == 4)
     stop(server)
+    assert server.log().count("module=ragfs-python") == 4, "a worker was restarted"
 
 
 def restart_one_by_one(chat: Chat, mode: str, start_successors: list) -> None:
@@ -144,12 +152,12 @@ def restart_one_by_one(chat: Chat, mode: str, start_successors: list) -> None:
     def all_have_hits() -> bool:
         return all(server.process.pid in caching_processes(server, mode) for server in chat.servers)
 
-    chat.advance(20, until=all_have_hits)
+    chat.advance(10, until=all_have_hits)
     for old, start in zip(list(chat.servers), start_successors):
         chat.replace(old, start())
-        chat.advance(10, until=all_have_hits)
+        chat.advance(5, until=all_have_hits)
         stop(old)
-        chat.advance(10, until=all_have_hits)
+        chat.advance(5, until=all_have_hits)
 
 
 def test_rolling_restart_on_a_local_directory(deployment):
