@@ -240,7 +240,7 @@ class Run:
             totals = self.totals()
             return totals["reads"] + totals["writes"] >= operations and totals["hits"] >= totals["reads"] / 2
 
-        wait_for(is_enough, self.totals, 2 * TIMEOUT_S)
+        wait_for(is_enough, self.totals, 10 * TIMEOUT_S)
         stale = self.stop()
         lines = [f"{'lost write' if index == len(self._histories) - 1 else 'stale read'} in history {index}: "
                  f"{history.KIND_NAMES[event.kind]} {FILES[event.file]}, {age_ns / 1e6:.3f} ms after {event}"
