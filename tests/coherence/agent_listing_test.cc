@@ -91,10 +91,12 @@ TEST_F(CachedAgentListing, DeeperLevelsTakeOneBatchOfListingsEach) {
   ASSERT_TRUE(cold);
   EXPECT_EQ(cold->size(), 150U);
   provider->reset_counters();
+  hooked->forget_calls();
   const auto warm = list_with_abstracts(*cached, ctx, path_of("/acct/deep"), options);
   ASSERT_TRUE(warm);
   EXPECT_EQ(warm->size(), cold->size());
-  EXPECT_EQ(provider->calls(Op::get), 1U) << "the top listing";
+  EXPECT_EQ(provider->calls(Op::get), 51U) << "the top listing, and the parent of each missing abstract";
+  EXPECT_EQ(hooked->calls("read_file"), 0U);
   EXPECT_EQ(provider->calls(Op::get_many), 3U) << "two levels of listings, and the abstracts";
 }
 

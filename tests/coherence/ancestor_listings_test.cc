@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 
 namespace ragfs {
@@ -16,8 +17,13 @@ class AncestorListingsTest : public HookedFixture {
   void open_remote(CachedMountConfig mount) {
     open_hooked({}, mount, clock);
     hooked->mutable_traits().late_apply_bound_ms = 1'000;
-    open_over({}, mount, clock);
+    open_in_memory(mount);
     put_in_backend("/a/file", "x");
+  }
+  void open_in_memory(const CachedMountConfig& mount) {
+    cached.reset();
+    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), *EmbeddedProvider::create({}), clock);
+    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
   uint64_t backend_calls() const {
     return hooked->calls("stat") + hooked->calls("read_dir") + hooked->calls("read_file") + hooked->calls("exists");
@@ -101,7 +107,7 @@ TEST_F(AncestorListingsTest, LocalPathsGiveTheBackendsResults) {
   LocalConfig config;
   config.root_dir = root;
   backend = LocalFileSystem::open(config).value();
-  open_over({}, {});
+  open_in_memory({});
   const auto compare = [&] {
     for (const char* text : {"/d", "/d/file", "/d/FILE", "/d/file/below", "/d/empty/none", "/d/x/y/z", "/link",
                              "/link/file", "/link/new", "/d/new"}) {

@@ -205,8 +205,8 @@ TEST_F(Batches, ListingsOfManyDirectoriesComeInOneRoundTrip) {
     EXPECT_EQ(listings[i]->front().name, "file");
   }
   EXPECT_EQ(kind_of(listings[40]), "not_found");
-  EXPECT_EQ(provider_reads(), 1U);
-  EXPECT_EQ(hooked->calls("read_dir"), 1U) << "only the missing directory";
+  EXPECT_EQ(provider_reads(), 2U) << "the batch, and the parent of the missing directory";
+  EXPECT_EQ(hooked->calls("read_dir"), 1U) << "only that parent";
 }
 
 TEST_F(Batches, BypassCacheReadsTheBackend) {

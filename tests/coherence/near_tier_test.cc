@@ -118,6 +118,7 @@ TEST_F(NearTierTest, EveryMutationInvalidatesIt) {
   warm();
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
   EXPECT_EQ(read("/d/g"), "ERROR not_found");
+  ASSERT_TRUE(mkdir("/e"));
   put_in_backend("/e/f", "1");
   EXPECT_EQ(read("/e/f"), "1");
   put_in_backend("/e/f", "2");

@@ -15,7 +15,12 @@ class NegativeTest : public HookedFixture {
  protected:
   void SetUp() override {
     mount.policy.negative_ttl_ms = kNegativeTtlMs;
-    open_hooked({}, mount, clock);
+    open_without_listings(mount);
+  }
+  // Listings would otherwise answer in place of the negative cache.
+  void open_without_listings(const CachedMountConfig& config) {
+    open_hooked({}, config, clock);
+    hooked->mutable_traits().listings_prove_absence = false;
   }
   uint64_t negative_hits() const { return cached->count(CacheCounter::negative_hit); }
   ManualClock clock;
@@ -23,7 +28,7 @@ class NegativeTest : public HookedFixture {
 };
 
 TEST_F(NegativeTest, IsOffByDefault) {
-  open_hooked({}, {}, clock);
+  open_without_listings({});
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   EXPECT_EQ(hooked->calls("read_file"), 3U);
   EXPECT_EQ(negative_hits(), 0U);

@@ -70,11 +70,11 @@ TEST_F(OutsideChangesTest, AbsenceOfASummaryIsTrustedForOneSecond) {
   clock.advance_ms(1);
   const Path overview = path_of("/d/.overview.md");
   const PathView batch[] = {overview};
+  EXPECT_EQ(stat_size("/d/other"), "ERROR not_found");  // the next call refreshes the listing
   EXPECT_EQ(read("/d/.abstract.md"), "new");
   EXPECT_EQ(stat_size("/d/.overview.md"), "3");
   EXPECT_TRUE(cached->exists(ctx, overview).value());
   EXPECT_TRUE(cached->stat_many(ctx, batch).front());
-  EXPECT_EQ(stat_size("/d/other"), "ERROR not_found");
   clock.advance_ms(kRevalidateMs - 1'000);
   EXPECT_EQ(stat_size("/d/other"), "3");
 }
