@@ -257,7 +257,7 @@ TEST_F(S3Mounts, RestartReusesOnlyUnchangedEntries) {
     }
   });
   EXPECT_EQ(count("revalidated"), static_cast<uint64_t>(kFiles - 2));
-  EXPECT_GE(request_count, static_cast<uint64_t>(kFiles)) << "each file was revalidated";
+  EXPECT_GE(request_count, 6U) << "one per file up to the missing one, whose parent's listing confirms the others";
   EXPECT_EQ(count_requests([&] { EXPECT_EQ(read("/s3" + name(7)), "content 7"); }), 0U);
 }
 
