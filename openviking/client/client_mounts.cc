@@ -16,22 +16,24 @@
 namespace ragfs::openviking {
 namespace {
 
-// Creates the guard file of unencrypted storage, as upstream does: a file of zero bytes at the root of the backend
-// (docs/formats.md). The file is optional, so a process without write permission continues without it.
+// The guard file, at the root of a backend, shows whether the storage is encrypted (docs/formats.md). An empty one
+// means that it is not. Creates an empty one if there is none, as upstream does.
+// The file is optional, so a process that may only read continues without it. Invalid credentials are an error.
 Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
   const Result<FileInfo> existing = file_system.stat(Context(), guard);
   if (existing) return {};
-  // Backends set EACCES if the credentials are valid but lack a permission, so create() may still be allowed. Any other
-  // permission_denied, such as for invalid credentials or from a database, concerns all files, so create() would fail
-  // too. After a timeout, it would wait as long.
+  // create() is tried after any error of stat(), except for these two:
+  // - permission_denied without EACCES, such as for invalid credentials or from a database. It concerns all files.
+  //   With EACCES, the credentials are valid and lack only some permission.
+  // - A timeout, because create() would wait as long.
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
   Result<void> created = file_system.create(Context(), guard);
   if (created) return {};
   const ErrorCode code = created.error().code;
-  // Denials of a database have no errno. If stat() got an answer, the credentials are valid.
+  // A database denies a write without an errno. Its credentials are valid if stat() reported the file as missing.
   const bool may_only_read =
       created.error().sys_errno == EACCES || (code == ErrorCode::permission_denied && is_absence(error.code));
   const bool is_harmless = code == ErrorCode::already_exists || code == ErrorCode::read_only || may_only_read;

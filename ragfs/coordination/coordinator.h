@@ -65,7 +65,8 @@ class Coordinator {
     std::unique_ptr<State> state_;
   };
   // Announces a mutation of `objects`, after waiting for foreign caching nodes. More than kMaxLogObjects are replaced
-  // by the root. `covering`: the files to write through, and the subtrees at and above them.
+  // by the root. `covering`: the files whose new content the caller wants to cache, and the subtrees at and above them.
+  // If another change of one of those overlaps this mutation, commit() returns `may_store` as false.
   // Errors: timeout, unavailable, those of reading the epoch record; the backend must then not be called.
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
 
@@ -80,10 +81,11 @@ class Coordinator {
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
                            int64_t timeout_ms = kCommitTimeoutMs);
 
-  // Appends a mark, so that older entries of `objects` are revalidated by this node. If that fails, is_current() is
-  // false until the floor has been raised.
+  // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older
+  // entries. If that fails, is_current() is false until the floor has been raised.
   void suspect(std::span<const ObjectId> objects);
-  // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor. For `shared` and the watcher.
+  // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor.
+  // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
   void set_unwatched(std::string reason);
   CoordinationStatus status() const;
   // For a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may be

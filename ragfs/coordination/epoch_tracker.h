@@ -23,7 +23,8 @@ class EpochTracker {
   // Asks the source, unless another thread is doing so.
   void renew_in_background();
   // Returns the current session, which permits writes and whose lease covers `at_ns`. `failed` is a session whose log
-  // has just failed, or nullptr; it is returned only if the source insists on it. Errors: timeout, the source's.
+  // has just failed, or nullptr; it is returned only if the source grants that log again.
+  // Errors: timeout, unavailable, the source's.
   Result<std::shared_ptr<LogSession>> session_for_write(int64_t at_ns, const LogSession* failed, Deadline deadline);
 
  private:

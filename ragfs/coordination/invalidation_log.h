@@ -56,7 +56,8 @@ class InvalidationLog {
   // Identifies this log. An ID is never reused.
   virtual const std::string& id() const = 0;
   // Atomically expires overdue intents, appends `entry` unless it is nullptr, and returns the entries after `after`,
-  // including the appended one. `after == 0` always yields a gap.
+  // including the appended one. If the log no longer has all of them, the reply is a gap (LogReply::gap).
+  // `after == 0` always yields a gap. A call without an entry is a poll.
   // Never sends a request twice; after an error, the entry may have been appended.
   // Errors: not_found (the log is lost for good), timeout, unavailable.
   virtual Result<LogReply> exchange(uint64_t after, const LogEntry* entry, Deadline deadline) = 0;

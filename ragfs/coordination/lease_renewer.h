@@ -1,7 +1,10 @@
 // LeaseRenewer: decides when a node renews its leases: on demand for a read, and ahead of time in the background.
 //
 // An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
-// if it may be behind. It reads the epoch record every 30 s, and every second if it was used during the last minute.
+// if it may be behind. The interval between its reads of the epoch record is:
+// - 1 s if the node was used during the last minute;
+// - otherwise 5 s if it has no log, or if the log or the record has failed;
+// - otherwise 30 s. The epoch lease then lapses, and the next read or write renews it.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -35,6 +38,7 @@ class LeaseRenewer {
 
  private:
   // Obtains a presence lease, a floor and a read lease that cover `at_ns`, as far as they are missing.
+  // `wait` limits the wait for another thread that is doing so. `deadline` limits the request to the log.
   void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
   void run();
   void tick();

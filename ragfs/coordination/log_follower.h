@@ -20,10 +20,11 @@ namespace ragfs {
 struct LogSession {
   explicit LogSession(LogGrant granted);
 
-  const LogGrant grant;  // the first one
+  const LogGrant grant;  // the one that started the session; later grants only update epoch_lease_until_ns
   const bool is_ring;
   std::atomic<int64_t> epoch_lease_until_ns;
   // The Deadline at which foreign nodes have stopped serving hits; -1 until the lock `writing` is taken.
+  // 0 if no foreign node was caching. Unlike the other times, it is on the clock of Deadline.
   std::atomic<int64_t> writable_at_ns{-1};
 };
 
@@ -77,6 +78,7 @@ class LogFollower {
   // log. Waits at most `ring_timeout_ms` for a ring, and kRequestTimeoutMs for Redis. Errors: the log's.
   Result<LogReply> exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                             Deadline deadline);
+  // As the methods of LogView.
   void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_watch(uint64_t intent_id);
 
@@ -144,6 +146,7 @@ class LogFollower {
   std::deque<std::shared_ptr<InvalidationLog>> recent_rings_ RAGFS_GUARDED_BY(mutex_);
   int64_t synchronized_at_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;  // when the last answered request was sent
   int64_t presence_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
+  // These count the requests for a new floor, and those that are satisfied. No read is covered while they differ.
   // A mark satisfies only the requests for a new floor that were made before it was sent.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;

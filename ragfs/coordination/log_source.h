@@ -12,10 +12,11 @@
 
 namespace ragfs {
 
+// Which log a node uses: the ring of its host, the log in Redis, or none. Without a log, it revalidates every hit.
 enum class CoordinationMode : uint8_t { host, redis, revalidate };
 
 // The presence locks of one node for one log. They detect processes on this host that use another log for the same
-// data. The destructor releases them.
+// data. Such a process is called foreign. The destructor releases the locks.
 class Presence {
  public:
   virtual ~Presence() = default;
@@ -40,13 +41,14 @@ struct LogGrant {
   std::string reason;  // for the mode `revalidate`: the cause and the remedy
 };
 
+// Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.
 enum class LogNeed : uint8_t { read, background, write };
 
 class LogSource {
  public:
   virtual ~LogSource() = default;
-  // Reads the record, if there is one, and changes it if this node cannot work with it. `failed` is the epoch whose log
-  // has just failed, or 0. With LogNeed::write, waits for a grant with `may_write`.
+  // Reads the epoch record, if there is one, and may change it if this node cannot work with it.
+  // `failed` is the epoch whose log has just failed, or 0. With LogNeed::write, waits for a grant with `may_write`.
   // Errors: timeout, unavailable, the backend's.
   virtual Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) = 0;
 };

@@ -60,8 +60,9 @@ class LogView {
   void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
   void forget_mark(uint64_t id) { own_marks_.erase(id); }
 
-  // Watches `covering` until end_watch(), which returns false after a gap, a reset, or any commit, expiry or mark
-  // that names one of them, except the commit of `intent_id`. Entries before that intent do not count.
+  // A watch tells a writer whether it may cache what it wrote. It is unrelated to inotify.
+  // end_watch() returns false if the watch was disturbed: by a gap, by a reset, or by a commit, expiry or mark that
+  // names an object in `covering`. The commit of `intent_id` does not count, nor do the entries before that intent.
   void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_watch(uint64_t intent_id);
 

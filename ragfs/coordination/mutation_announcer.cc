@@ -120,6 +120,7 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
     return fail(ErrorCode::cache_not_updated,
                 "the change was made, but other processes may not see it for a while: " + cause.message);
   };
+  // Appends the commit, then checks the epoch. If the session has changed, the commit is repeated in the new one.
   std::shared_ptr<LogSession> session = intent.session;
   while (true) {
     const Result<void> waited = wait_for_foreign_readers(*session, deadline);
@@ -145,7 +146,7 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
                                                                      int64_t may_land_for_ms, Deadline deadline) {
   if (session.grant.log == nullptr) return Appended{};
   if (may_land_for_ms > 0 && rule_enabled(Rule::kLateCallIntent)) {
-    // It is never committed, so the objects stay uncached until the call can no longer land.
+    // This second intent is never committed, so the objects stay uncached until the call can no longer land.
     const LogEntry late{.kind = LogEntryKind::intent,
                         .id = follower_.next_id(),
                         .objects = intent.entry.objects,

@@ -41,9 +41,11 @@ class MutationAnnouncer {
  private:
   struct Appended {
     Coordinator::Committed committed;
+    // commit() waits until then. Every reader has then seen the open intent or the commit, or has lost its lease.
     Deadline seen_by_all = Deadline::at_ns(0);
   };
 
+  // Replaces more than kMaxLogObjects objects by the root's subtree.
   void limit_objects(std::vector<ObjectId>& objects) const;
   Result<void> append_intent(IntentState& intent, const std::vector<ObjectId>& covering, Deadline deadline);
   Result<Appended> append_commit(IntentState& intent, const LogSession& session, int64_t may_land_for_ms,

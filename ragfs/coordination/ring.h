@@ -22,7 +22,8 @@ struct Ring {
   static constexpr size_t kSlots = 256;
   static constexpr uint64_t kWords = 131'072;
   static constexpr uint64_t kEntryHeaderWords = 2;  // kind | count << 32, and the ID
-  // A killed append may have overwritten the words of a node that is further behind.
+  // A node that is further behind the head gets a gap. The margin is one entry of the maximum size, because a killed
+  // process may have written that much without moving the head.
   static constexpr uint64_t kMaxLagWords = kWords - kEntryHeaderWords - kMaxLogObjects;
   // The head of a corrupt ring. It differs from the position of every view, so no node serves another hit.
   static constexpr uint64_t kLost = UINT64_MAX;

@@ -1,11 +1,13 @@
-// RingFile: the file through which the processes of one user find and lock a ring.
+// RingFile: the file through which the processes of one Unix user find and lock a ring.
 //
 // The ring itself is a System V shared memory segment. Unlike a mapped file, a segment cannot be truncated, so no
-// access raises SIGBUS. It is marked for removal when it is created, so the kernel frees it with its last user, even
+// access raises SIGBUS. It is marked for removal when it is created, so the kernel frees it with its last process, even
 // after kill -9. The file only names the segment, and is not read again after open().
 //
-// The locks are OFD locks, which end with their process. Byte 0 is locked to use the ring or to write the file. Every
-// user holds a read lock on byte 1. The last user removes the file; the creator of a ring removes all unused files.
+// Two bytes of the file have OFD locks (open file description locks, see fcntl(2)), which end with their process:
+// - Byte 0 is the ring's mutex. Its write lock is held during Ring::exchange(), and while a process joins the ring.
+// - Byte 1 shows that the file is in use. Every open RingFile holds a read lock on it.
+// The last RingFile removes the file. A process that creates a ring also removes the files that killed processes left.
 // Thread safety: the caller serializes try_lock() and unlock(). The other methods may be called at any time.
 #pragma once
 
@@ -41,13 +43,13 @@ class RingFile {
   // A process that holds the lock for longer is considered stopped, and its ring is replaced.
   static constexpr int64_t kMaxLockWaitMs = 1'000;
 
-  // As open_ring(). Also replaces a file that is corrupt or whose lock holder is stopped.
+  // As open_ring() in ring_log.h. Also replaces a file that is corrupt or whose lock holder is stopped.
   static Result<std::unique_ptr<RingFile>> open(const std::string& directory, uint64_t tree_hash, bool replace);
   ~RingFile();
 
   Ring& ring() const { return *ring_; }
   const std::string& path() const { return path_; }
-  // Returns false if another RingFile holds the lock. Errors: unavailable, such as in a child of fork().
+  // Locks byte 0. Returns false if another RingFile holds it. Errors: unavailable, such as in a child of fork().
   Result<bool> try_lock();
   void unlock();
   // True if the path no longer refers to this file.
@@ -55,9 +57,11 @@ class RingFile {
 
  private:
   explicit RingFile(std::string path) : path_(std::move(path)) {}
-  // Returns false if the caller must try again with a new file.
+  // Opens the file, then attaches its ring or creates one. Returns false if the caller must try again with a new file.
   Result<bool> join();
+  // Maps the segment that the file names. Returns false if that is not an intact ring of this file.
   bool attach();
+  // Creates a segment with an empty ring, and writes its number and ID to the file.
   Result<void> create();
 
   const std::string path_;

@@ -9,8 +9,10 @@
 
 namespace ragfs {
 
-// With HostDetails::hidden, removes the reasons of the modes, and replaces the label values of the provider's metrics
-// that may be host paths or server addresses by numbers. Equal values get equal numbers, so series stay distinct.
+// Returns `report` unchanged for HostDetails::shown. Otherwise, hides what may name a host path or a server address:
+// - Clears each mount's CoordinationStatus::reason, the text that says why the mount revalidates every hit.
+// - Replaces such label values of the provider's metrics by numbers. Only equal values get equal numbers, so the
+//   series of a metric stay distinct.
 CacheReport with_host_details(CacheReport report, HostDetails details);
 
 Json cache_stats_json(const CacheReport& report);

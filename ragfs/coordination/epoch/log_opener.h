@@ -29,8 +29,10 @@ class LogOpener {
   // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and changes
   // nothing, if that log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
-  // What the last open() of `record` found. Lost: this node has used the log, and its Redis no longer has it.
+  // The next three make no request. They rely on what the last open() of `record` found.
+  // True if this node has used the log, and its Redis no longer has it.
   bool has_lost_log(const EpochRecord& record) const;
+  // True if Redis failed for any reason other than a missing log.
   bool is_redis_down(const EpochRecord& record) const;
   // True for the log of another host, and for one that this node's Redis does not have. A reboot, a new container
   // and a restart of Redis leave such records behind.
@@ -49,6 +51,7 @@ class LogOpener {
   Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
   // Opens redis_.log if necessary, and tests that it accepts an entry.
   Result<void> test_redis(Deadline deadline);
+  // Leaves the ring, and returns the presence locks with the tag 0 (see make_presence()).
   std::shared_ptr<Presence> untagged_presence();
 
   const RecordLogOptions& options_;

@@ -157,18 +157,21 @@ class RecordLogSource final : public LogSource {
       return active;
     }
     if (grant.may_write) return need == LogNeed::background ? propose_improvement(current, deadline) : std::nullopt;
+    // This node cannot use the log that the record names. A writer always proposes another one. Others do so
+    // only if the log is lost or seems abandoned.
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
     const bool replaces_abandoned_log = need == LogNeed::background && failures == 0 && !options_.read_only &&
                                         now_ns() >= seen_.first_seen_ns + kReplaceAbandonedLogNs &&
                                         logs_.may_be_abandoned(current);
     if (need != LogNeed::write && !logs_.has_lost_log(current) && !replaces_abandoned_log) return std::nullopt;
     EpochRecord next = new_record(std::min(failures + 1, kMaxFailures));
-    // After a second failure, the writers probably cannot use each other's logs.
+    // After a second failure, the writers probably cannot use each other's logs. The new record then names no log.
     if (failures == 0 && !logs_.is_redis_down(current)) logs_.name_own_log(next, deadline);
     return next;
   }
 
-  // For an active record that this node can work with.
+  // For an active record that this node can work with. Proposes this node's own log in two cases: the record has named
+  // no log for the backoff time, or its read lease differs from this node's setting.
   std::optional<EpochRecord> propose_improvement(const EpochRecord& current, Deadline deadline) {
     const int64_t backoff_s = std::min(kFirstBackoffS << std::min(current.failures, kMaxFailures), kMaxBackoffS);
     const bool retries_log = current.log == LogKind::none && age_s(current) >= backoff_s;

@@ -73,6 +73,7 @@ class PresenceLocks final : public Presence {
     bool required = false;  // other nodes rely on this directory
   };
 
+  // "/" and the ring directory get the locks of all identities. An identity's directory gets its locks too.
   std::vector<Site> plan_sites() const {
     std::vector<uint64_t> all = tree_.enclosing;
     all.push_back(tree_.identity_hash);
@@ -140,6 +141,10 @@ class PresenceLocks final : public Presence {
     return {};
   }
 
+  // Whether a foreign node holds the lock `role`. These nodes are foreign:
+  // - any node of an enclosing tree;
+  // - a node of this tree with another tag, which is any byte before or after tag_;
+  // - any node of a tree within this one.
   bool finds_foreign(Role role) const RAGFS_REQUIRES(mutex_) {
     for (const Site& site : sites_) {
       const int fd = site.fd.get();

@@ -91,7 +91,7 @@ class DirectoryWatcher::Impl {
     set_state("");
   }
 
-  // Keeps the changes that the handler defers.
+  // Passes either the changes of directories or those of files to on_change. Keeps those that the handler defers.
   void deliver(bool directories) {
     std::erase_if(changes_, [&](const auto& change) {
       return (change.second >= WatchHandlers::Change::directory) == directories &&

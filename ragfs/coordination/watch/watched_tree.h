@@ -47,7 +47,7 @@ class WatchedTree {
   WatchBudget budget_;
   OwnedFd inotify_;
   ForkGuard fork_guard_;
-  std::deque<Path> unscanned_{Path()};  // counts against the budget
+  std::deque<Path> unscanned_{Path()};  // the budget also limits its length
   std::map<std::string, int> watches_;  // by path
   // A watch has several paths with bind mounts, and while the event of a move is waiting.
   std::unordered_multimap<int, Path> paths_;
