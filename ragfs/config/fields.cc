@@ -87,8 +87,8 @@ const Section& prefetch_fields() {
                     "and counted.")
               .range(1, 65'536),
           field("max_objects", &PrefetchSection::max_objects)
-              .help("Maximum number of objects per task. A listing creates two tasks; any other trigger creates one.")
-              .range(4, 16),
+              .help("Maximum number of objects per task. A listing creates up to two tasks; any other trigger one.")
+              .range(4, 256),
           field("cooldown_ms", &PrefetchSection::cooldown_ms)
               .help("How long a repeated trigger for the same path is ignored.")
               .range(1000, 10'000, "ms"),

@@ -213,7 +213,7 @@ TEST(PrefetchConfigTest, ErrorsGiveTheAllowedRange) {
   EXPECT_TRUE(PrefetchConfig().validate());
   for (const PrefetchConfig& invalid :
        {PrefetchConfig{.concurrency = 0}, PrefetchConfig{.max_queued = 0}, PrefetchConfig{.max_objects = 3},
-        PrefetchConfig{.max_objects = 17}, PrefetchConfig{.busy_reads_per_second = 1'000'000'001},
+        PrefetchConfig{.max_objects = 257}, PrefetchConfig{.busy_reads_per_second = 1'000'000'001},
         PrefetchConfig{.cooldown_ms = 0}, PrefetchConfig{.cooldown_ms = 10'001},
         PrefetchConfig{.bytes_per_second = 1}}) {
     const auto valid = invalid.validate();
