@@ -28,18 +28,21 @@ FileKind kind_of(unsigned char type) {
 
 // False if stat() of a name that is not in `entries` may give another result than not_found: the directory ignores
 // case, or it lacks search permission, which only an empty listing survives.
-bool proves_absence(PosixFiles& files, int dir_fd, const std::vector<FileInfo>& entries) {
-  const auto exists = [&](const char* name) {
+Result<bool> proves_absence(PosixFiles& files, PathView path, int dir_fd, const std::vector<FileInfo>& entries) {
+  const auto lookup_gives = [&](const char* name, int expected) -> Result<bool> {
     struct stat status = {};
-    return retry_interrupted([&] { return files.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); }) == 0;
+    const int result = retry_interrupted([&] { return files.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+    if (result < 0 && result != -ENOENT && result != -EACCES) return fail_errno(result, path);
+    return result == expected;
   };
-  if (entries.empty()) return exists(".");
+  if (entries.empty()) return lookup_gives(".", 0);
   for (const FileInfo& entry : entries) {
     std::string other = entry.name;
     const auto letter = std::ranges::find_if(other, [](char c) { return (c | 0x20) >= 'a' && (c | 0x20) <= 'z'; });
     if (letter == other.end()) continue;
     *letter ^= 0x20;
-    return !exists(other.c_str()) || std::ranges::find(entries, other, &FileInfo::name) != entries.end();
+    if (std::ranges::find(entries, other, &FileInfo::name) != entries.end()) return true;
+    return lookup_gives(other.c_str(), -ENOENT);
   }
   return true;
 }
@@ -287,8 +290,10 @@ FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, P
     }
     if (reader.error() < 0) return fail_errno(reader.error(), path);
     if (has_stale_temps) stale_temp_dirs_.add(path);
-    // The flag keeps the listing out of the cache.
-    if (detail == ListDetail::all && !proves_absence(files_, dir_fd, entries)) call.flags.aliased = true;
+    if (detail != ListDetail::all) return entries;
+    Result<bool> is_proof = proves_absence(files_, path, dir_fd, entries);
+    if (!is_proof) return std::unexpected(std::move(is_proof.error()));
+    if (!*is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
     return entries;
   });
 }

@@ -184,9 +184,13 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   TempFile& temp = *staged.temp;
   RAGFS_PAUSE_POINT("localfs.before_rename");
   // The file lock excludes other compare-and-swaps, but not a plain write of another process during the sync.
-  if (struct stat now = {};
-      staged.compared && (stat_entry(files_, entry, now) != 0 || !same_state(staged.target.status, now))) {
-    return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
+  if (staged.compared) {
+    struct stat now = {};
+    const int found = stat_entry(files_, entry, now);
+    if (found < 0 && found != -ENOENT) return fail_errno(found, path);
+    if (found < 0 || !same_state(staged.target.status, now)) {
+      return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
+    }
   }
   int result = temp.rename_to(entry.name.c_str(), staged.exclusive);
   if (result < 0 && staged.target.exists && allows_rewrite(result)) {
