@@ -333,11 +333,12 @@ FlaggedResult<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, 
   return {};
 }
 
-FlaggedResult<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& ctx, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   if (!node->is_dir) return fail_at(ErrorCode::not_a_directory, path);
+  if (node->children.size() > ctx.max_listing_entries) return fail_at(ErrorCode::too_large, path);
   std::vector<FileInfo> entries;
   entries.reserve(node->children.size());
   for (const auto& [name, child] : node->children) entries.push_back(child->info(name));
