@@ -1,5 +1,7 @@
 #include "ragfs/cache/format/key_space.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 #include <bit>
@@ -56,9 +58,7 @@ std::string_view first_component(PathView path) {
 std::string encode_key_part(std::string_view part) {
   if (is_plain_part(part)) return std::string(part);
   const Hash128 hash = hash128(part);
-  std::array<char, 32> hex{};
-  put_hex(hex.data(), hash);
-  return "h_" + std::string(hex.data(), 22);  // kMaxPlainPart characters in total
+  return fmt::format("h_{:016x}{:06x}", hash.high, hash.low >> 40);  // kMaxPlainPart characters in total
 }
 
 size_t scope_length(PathView path) {
