@@ -217,6 +217,31 @@ TEST_F(CoordinatorTest, AReaderRevalidatesWithoutItsLogOrItsRecordAndRecovers) {
   EXPECT_EQ(record.epoch, 1u);
 }
 
+TEST_F(CoordinatorTest, AReaderRecoversIfItsLogWasWronglyReportedLost) {
+  struct MisroutedLog final : InvalidationLog {
+    const std::string& id() const override { return log->id(); }
+    const std::atomic<uint64_t>* shared_head() const override { return nullptr; }
+    bool is_replaced() const override { return false; }
+    Result<LogReply> exchange(uint64_t after, const LogEntry* entry, Deadline deadline) override {
+      if (std::exchange(misroutes_once, false)) return fail(ErrorCode::not_found, "the log is lost");
+      return log->exchange(after, entry, deadline);
+    }
+    const std::shared_ptr<InvalidationLog> log = private_ring();
+    bool misroutes_once = false;
+  };
+  const auto log = std::make_shared<MisroutedLog>();
+  record.log = log;
+  Node& reader = add_node();
+  const Stamp stamp = reader.fill();
+  log->misroutes_once = true;
+  pause_all_ms(kReadLeaseMs);
+  EXPECT_FALSE(reader.serves(stamp));
+  sleep_ms(1'000);
+  EXPECT_TRUE(reader.serves(reader.fill()));
+  EXPECT_FALSE(reader.serves(stamp));
+  EXPECT_EQ(record.epoch, 1u);
+}
+
 TEST_F(CoordinatorTest, EntriesOfAnEarlierEpochOrRunAreRevalidated) {
   Node& reader = add_node();
   const Stamp stamp = reader.fill();

@@ -98,8 +98,9 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
     set_problem(problems_.grant, grant.reason.empty() ? "the tree has no invalidation log" : grant.reason);
   }
   previous = session_;
-  if (previous != nullptr && previous->grant.epoch == grant.epoch && previous->grant.log == grant.log &&
-      previous->grant.may_write == grant.may_write) {
+  // A log that was reported lost can be granted again, if that reply came from another server.
+  if (previous != nullptr && !log_is_lost_ && previous->grant.epoch == grant.epoch &&
+      previous->grant.log == grant.log && previous->grant.may_write == grant.may_write) {
     session_->epoch_lease_until_ns = grant.valid_until_ns;
   } else {
     start_session(std::move(grant));

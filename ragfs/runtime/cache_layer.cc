@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <initializer_list>
 #include <nlohmann/json.hpp>
 
@@ -57,6 +58,17 @@ Config config_for_child(Config config) {
   cache.embedded.disk = {};  // the directories belong to the parent
   cache.warm_on_start = false;
   return config;
+}
+
+// The backend keeps the files that it has opened. The watcher, the presence locks and a child of fork() open them by
+// name later, when the working directory or a symlink may have changed.
+MountedTree with_canonical_paths(MountedTree tree) {
+  for (std::string* path : {&tree.config.local_dir, &tree.config.sql.db_path}) {
+    std::error_code error;
+    const std::filesystem::path resolved = std::filesystem::canonical(*path, error);
+    if (!error) *path = resolved;
+  }
+  return tree;
 }
 
 // Grants no log, so that reads revalidate and mutations fail.
@@ -234,7 +246,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
     parts.watch = process->watch_of(cache.identity().identity_hash, [&] {
       return std::make_shared<TreeWatch>(
           std::make_shared<CachedFileSystem>(plan.tree.backend, domain, CachedMountConfig()),
-          plan.tree.config.local_dir);
+          plan.tree.config.local_dir, plan.tree.backend->traits().identity);
     });
   }
   mode_log->start(needs_warning(cache.coordinator().status()));
@@ -249,7 +261,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, s
                                                      std::vector<std::string>& warnings) {
   const MountPlan plan{
       .backend = backend,
-      .tree = mount.location.tree.backend ? mount.location.tree : MountedTree{*mount.config, mount.backend},
+      .tree = with_canonical_paths(mount.location.tree.backend ? mount.location.tree
+                                                               : MountedTree{*mount.config, mount.backend}),
       .config = mount_config(mount, path),
       .watches = mount.config->type == "localfs" && mount.config->watch};
   if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());

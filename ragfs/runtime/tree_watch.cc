@@ -1,11 +1,36 @@
 #include "ragfs/runtime/tree_watch.h"
 
+#include <optional>
 #include <utility>
 
-namespace ragfs {
+#include "ragfs/backends/local/local_identity.h"
 
-TreeWatch::TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory)
-    : root_(std::move(root)), watcher_(directory, handlers()), fork_guard_([this] { watcher_.abandon_in_child(); }) {
+namespace ragfs {
+namespace {
+
+// The backend keeps its directory open, so the device and the inode identify it.
+WatchOptions watch_only(const std::string& identity) {
+  return {.is_root = [expected = identity_without_birth_time(identity)](int fd) {
+    const Result<std::string> found = local_identity(PosixFiles::system(), fd, "");
+    return found && identity_without_birth_time(*found) == expected;
+  }};
+}
+
+std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, PathView path) {
+  while (!path.is_root()) {
+    path = path.parent();
+    const CachePath at(tree, path);
+    if (at.check_own(ObjectKind::subtree, at.view().now()) == Freshness::open_intent) return Path(path);
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+TreeWatch::TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity)
+    : root_(std::move(root)),
+      watcher_(directory, handlers(), watch_only(identity)),
+      fork_guard_([this] { watcher_.abandon_in_child(); }) {
   root_->suspect(PathView());  // files may have changed before the first watch was added
 }
 
@@ -19,7 +44,8 @@ WatchHandlers TreeWatch::handlers() {
                 root_->suspect(path);  // unlike a move, this leaves the nested mounts below it cached
                 return true;
               },
-          .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); }};
+          .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },
+          .busy_directory = [this](PathView path) { return enclosing_subtree_with_intent(root_->identity(), path); }};
 }
 
 }  // namespace ragfs

@@ -16,8 +16,8 @@ namespace ragfs {
 
 class TreeWatch {
  public:
-  // `root` is a mount of the whole tree, whose files are in `directory`.
-  TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory);
+  // `root` is a mount of the whole tree, whose files are in `directory`. `identity` is that of its backend.
+  TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity);
 
  private:
   WatchHandlers handlers();

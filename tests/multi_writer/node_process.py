@@ -28,6 +28,9 @@ class Commands:
     def run(self, module: str, function: str, *arguments):
         return getattr(__import__(module), function)(self.client, *arguments)
 
+    def chdir(self, directory: str) -> None:
+        os.chdir(directory)
+
     def fork(self) -> int:
         """The child keeps the client, and answers on the socket that follows this command."""
         connection = Connection(reduction.recv_handle(self.connection))

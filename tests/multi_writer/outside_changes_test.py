@@ -104,6 +104,33 @@ def test_queue_overflow_and_replaced_root(tmp_path):
             assert node.content("/local/file") == uncached.content("/local/file")
 
 
+def test_a_child_watches_the_mounted_directory_wherever_its_name_leads(tmp_path):
+    root, link = tmp_path / "tree", tmp_path / "link"
+    root.mkdir()
+    link.symlink_to(root)
+    (root / "file").write_bytes(b"old")
+    with Node(("localfs", {"local_dir": os.path.relpath(link)})) as node:
+        node.call("mount", "sqlfs", "/sql", {"backend": "sqlite", "db_path": os.path.relpath(tmp_path / "tree.db")})
+        node.call("write", "/sql/file", b"row")
+        node.call("chdir", str(root))
+        link.unlink()
+        link.mkdir()
+        with node.fork() as child:
+            child.wait_for_hit("/sql/file", b"row")
+            child.wait_for_hit("/local/file", b"old")
+            (root / "file").write_bytes(b"new")
+            for process in (node, child):
+                expect(process, "/local/file", b"new")
+
+        previous = root.rename(tmp_path / "previous")
+        root.mkdir()
+        with node.fork() as child:
+            assert "replaced" in child.coordination()["reason"]
+            for content in (b"one", b"three"):
+                (previous / "file").write_bytes(content)
+                assert child.content("/local/file") == content
+
+
 @pytest.mark.integration
 @pytest.mark.serial
 def test_at_most_half_of_the_watches_are_used(tmp_path, stack):

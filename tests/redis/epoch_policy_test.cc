@@ -210,13 +210,31 @@ TEST_F(EpochPolicy, AReaderReplacesAnAbandonedLog) {
   renew(without_redis);
   renew(restarted);
   clock.advance_ms(20'000);
-  renew(restarted);
-  EXPECT_FALSE(record().pending) << "a log that has just replaced another one probably has users";
-  clock.advance_ms(600'000);
   renew(without_redis);
   EXPECT_FALSE(record().pending) << "a misconfigured reader does not disturb the users of a Redis";
   renew(restarted);
   EXPECT_EQ(settle(restarted).mode, CoordinationMode::redis);
+  EXPECT_EQ(record().failures, 0U) << "a restart is no failure";
+}
+
+TEST_F(EpochPolicy, AReaderDisturbsALiveWriterOnlyOncePerStart) {
+  const Node writer = node(host_a);
+  EXPECT_EQ(read(writer).mode, CoordinationMode::host);
+  const auto takes_over = [&](const Node& reader) {
+    renew(reader);
+    clock.advance_ms(20'000);
+    renew(reader);
+    return record().pending && settle(reader).mode == CoordinationMode::host;
+  };
+  const Node reader = node(host_b);
+  EXPECT_TRUE(takes_over(reader));
+  EXPECT_EQ(write(writer).value().mode, CoordinationMode::host);
+  EXPECT_FALSE(takes_over(reader));
+  EXPECT_TRUE(takes_over(node(host_b))) << "a restarted node does not wait until the failure is forgotten";
+  clock.advance_ms(600'000);
+  EXPECT_EQ(write(writer).value().mode, CoordinationMode::host);
+  clock.advance_ms(600'000);
+  EXPECT_FALSE(takes_over(reader));
 }
 
 TEST_F(EpochPolicy, ANewReadLeaseIsProposedOnce) {

@@ -172,6 +172,9 @@ def test_a_second_server_has_hits_loses_no_append_and_takes_the_disk_over(tmp_pa
                 assert wait_until(lambda: server.read("/log") and server.stats()["hits"] > 0)
                 assert json.loads(server.call("health"))["status"] == "healthy"
             assert (disk_state(first), disk_state(second)) == ("serving", "absent")
+            metrics = second.call("metrics").splitlines()
+            absent = [line for line in metrics if line.startswith("ragfs_store_disk_absent")]
+            assert [line.split()[-1] for line in absent] == ["0"], absent  # waiting raises no alert
             first_only.close()
             assert wait_until(lambda: disk_state(second) == "serving")
 

@@ -44,7 +44,7 @@ Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64
     if (record.log_id == host_id_) return open_ring(record.epoch, need, failed, deadline);
     return unusable(
         "another host or container has used this backend without Redis. Set cache.coordination.redis on all hosts. If "
-        "that host has stopped or restarted, caching resumes by itself");
+        "that host has stopped or restarted, caching resumes after the next write at the latest");
   }
   if (options_.open_redis) return open_redis(record, need, failed, deadline);
   return unusable("other processes coordinate this backend through Redis. Set cache.coordination.redis to that server");
@@ -78,7 +78,7 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
   if (redis_.error) {
     const char* const advice = redis_.error->code == ErrorCode::not_found
                                    ? "Give all hosts the same cache.coordination.redis. If that server has restarted, "
-                                     "caching resumes by itself"
+                                     "caching resumes after the next write at the latest"
                                    : "Check the server of cache.coordination.redis";
     return without_log(record.epoch, /*may_write=*/false, fmt::format("{}. {}", redis_.error->message, advice));
   }

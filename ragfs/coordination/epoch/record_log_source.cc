@@ -103,6 +103,7 @@ class RecordLogSource final : public LogSource {
              .record = std::move(record),
              .sent_ns = sent_ns,
              .first_seen_ns = is_same ? seen_.first_seen_ns : now_ns()};
+    if (seen_.record && seen_.record->epoch == takeover_epoch_) has_taken_over_ = true;
     has_seen_record_ = has_seen_record_ || !seen_.version.empty();
     return {};
   }
@@ -160,13 +161,24 @@ class RecordLogSource final : public LogSource {
     // This node cannot use the log that the record names. A writer always proposes another one. Others do so
     // only if the log is lost or seems abandoned.
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
-    const bool replaces_abandoned_log = need == LogNeed::background && failures == 0 &&
-                                        now_ns() >= seen_.first_seen_ns + kReplaceAbandonedLogNs &&
-                                        logs_.may_be_abandoned(current);
-    if (need != LogNeed::write && !logs_.has_lost_log(current) && !replaces_abandoned_log) return std::nullopt;
+    if (need != LogNeed::write && !logs_.has_lost_log(current)) {
+      return need == LogNeed::background ? propose_takeover(current, failures, deadline) : std::nullopt;
+    }
     EpochRecord next = new_record(std::min(failures + 1, kMaxFailures));
     // After a second failure, the writers probably cannot use each other's logs. The new record then names no log.
     if (failures == 0 && !logs_.is_redis_down(current)) logs_.name_own_log(next, deadline);
+    return next;
+  }
+
+  // Replaces a log that seems abandoned. It may have a live writer, so a node does this only once. It is not counted as
+  // a failure, because every restart of a container leaves such a log behind.
+  std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
+    if (has_taken_over_ || now_ns() < seen_.first_seen_ns + kReplaceAbandonedLogNs ||
+        !logs_.may_be_abandoned(current)) {
+      return std::nullopt;
+    }
+    std::optional<EpochRecord> next = propose_own_log(failures, deadline);
+    if (next) takeover_epoch_ = next->epoch;
     return next;
   }
 
@@ -178,8 +190,14 @@ class RecordLogSource final : public LogSource {
     // A node compares its setting only once, so that nodes with different settings do not alternate.
     const bool changes_lease = current.log == LogKind::redis && !std::exchange(has_compared_read_lease_, true) &&
                                current.read_lease_ms != options_.read_lease_ms;
-    if ((!retries_log && !changes_lease) || now_ns() < next_own_log_ns_) return std::nullopt;
-    EpochRecord next = new_record(changes_lease && age_s(current) >= kStableLogS ? 0 : current.failures);
+    if (!retries_log && !changes_lease) return std::nullopt;
+    return propose_own_log(changes_lease && age_s(current) >= kStableLogS ? 0 : current.failures, deadline);
+  }
+
+  // Returns nullopt while this node's own log does not work.
+  std::optional<EpochRecord> propose_own_log(uint32_t failures, Deadline deadline) {
+    if (now_ns() < next_own_log_ns_) return std::nullopt;
+    EpochRecord next = new_record(failures);
     if (logs_.name_own_log(next, deadline)) return next;
     next_own_log_ns_ = now_ns() + kRetryOwnLogNs;
     return std::nullopt;
@@ -227,7 +245,9 @@ class RecordLogSource final : public LogSource {
   Observation seen_;
   bool has_seen_record_ = false;
   bool has_compared_read_lease_ = false;
-  std::string swap_error_;  // of the last swap that failed
+  std::optional<uint64_t> takeover_epoch_;  // of the last proposal of propose_takeover()
+  bool has_taken_over_ = false;             // that proposal has been stored
+  std::string swap_error_;                  // of the last swap that failed
   int64_t next_swap_ns_ = 0;
   int64_t next_own_log_ns_ = 0;
 };

@@ -65,7 +65,8 @@ class HostLogSource final : public LogSource {
     grant_.log = ring ? std::move(*ring) : std::make_shared<FallbackRing>(tree_, clock_);
     const uint64_t hash = hash64(grant_.log->id());
     grant_.epoch = std::max<uint64_t>(hash, 1);
-    grant_.presence = make_presence(tree_, static_cast<uint32_t>(hash >> 32) | 1);  // the tag 0 means "no ring"
+    const uint32_t tag = static_cast<uint32_t>(hash >> 32) | 1;  // the tag 0 means "no ring"
+    grant_.presence = make_presence(tree_, tag, ring ? "" : ring.error().message);
   }
 
   const HostTree tree_;

@@ -28,7 +28,8 @@ std::unique_ptr<LogSource> make_host_log_source(HostTree tree, const Clock& cloc
 
 // Nodes of one tree with different tags are foreign to each other.
 // `tag` is a hash of the ring's ID, or 0 with Redis or without a log. No lock is taken before the first call.
-std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag);
+// `ring_error` says why the shared ring could not be opened; it becomes the advice if a foreign writer is found.
+std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag, std::string ring_error = "");
 
 // Identifies the processes that share `ring_directory`, by the boot ID, device and inode. Random if unavailable.
 std::string host_id(const std::string& ring_directory);

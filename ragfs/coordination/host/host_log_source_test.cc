@@ -125,7 +125,9 @@ TEST_F(HostLogSourceTest, UsesAPrivateRingUntilTheSharedOneCanBeOpened) {
   const auto second = make_host_log_source(missing, clock);
   const LogGrant alone = acquire(*first);
   EXPECT_TRUE(alone.log->exchange(0, nullptr, {}));
-  EXPECT_TRUE(are_foreign(alone.presence, acquire(*second).presence));
+  ASSERT_TRUE(are_foreign(alone.presence, acquire(*second).presence));
+  const std::string reason = alone.presence->probe_for_writers().error().message;
+  EXPECT_TRUE(reason.contains(missing.ring_directory)) << reason;
   clock.advance_ms(60'000);
   EXPECT_EQ(acquire(*first).log, alone.log);
   EXPECT_NE(host_id(missing.ring_directory), host_id(missing.ring_directory));

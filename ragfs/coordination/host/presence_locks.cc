@@ -40,7 +40,8 @@ bool is_transient(int sys_errno) {
 
 class PresenceLocks final : public Presence {
  public:
-  PresenceLocks(HostTree tree, uint32_t tag) : tree_(std::move(tree)), tag_(tag % kTagCount) {}
+  PresenceLocks(HostTree tree, uint32_t tag, std::string ring_error)
+      : tree_(std::move(tree)), tag_(tag % kTagCount), ring_error_(std::move(ring_error)) {}
   ~PresenceLocks() override {
     const ForkSafeLock lock(mutex_);
     // Closing is not enough: a spawned child keeps a copy of each descriptor until it calls exec().
@@ -53,9 +54,14 @@ class PresenceLocks final : public Presence {
     if (Result<void> taken = take(Role::caching); !taken) return taken;
     if (!problem_.empty()) return fail(ErrorCode::not_supported, problem_);
     if (!finds_foreign(Role::writing)) return {};
+    const std::string advice =
+        ring_error_.empty()
+            ? "Use the same user, root directory, /dev/shm and IPC namespace for all processes."
+            : fmt::format(
+                  "This process cannot open that log: {}. It needs a writable /dev/shm and System V shared memory.",
+                  ring_error_);
     return fail(ErrorCode::lock_conflict,
-                "another process on this host writes this data without sharing the invalidation log. Use the same "
-                "user, root directory, /dev/shm and IPC namespace for all processes.");
+                "another process on this host writes this data without sharing the invalidation log. " + advice);
   }
 
   Result<bool> announce_writer() override {
@@ -167,6 +173,7 @@ class PresenceLocks final : public Presence {
 
   const HostTree tree_;
   const off_t tag_;
+  const std::string ring_error_;
   Mutex mutex_;  // lock calls on directories do not wait
   std::vector<Site> sites_ RAGFS_GUARDED_BY(mutex_);
   std::array<bool, 2> held_ RAGFS_GUARDED_BY(mutex_) = {};  // by role
@@ -177,8 +184,8 @@ class PresenceLocks final : public Presence {
 
 }  // namespace
 
-std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag) {
-  return std::make_shared<PresenceLocks>(tree, tag);
+std::shared_ptr<Presence> make_presence(const HostTree& tree, uint32_t tag, std::string ring_error) {
+  return std::make_shared<PresenceLocks>(tree, tag, std::move(ring_error));
 }
 
 }  // namespace ragfs

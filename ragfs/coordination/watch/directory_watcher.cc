@@ -20,16 +20,11 @@ class DirectoryWatcher::Impl {
   Impl(std::string root, WatchHandlers handlers, WatchOptions options)
       : root_(std::move(root)), handlers_(std::move(handlers)), options_(std::move(options)) {
     wakeup_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
-    if (wakeup_) root_fd_ = OwnedFd(PosixFiles::system(), ::open(root_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-    if (!root_fd_) {
-      give_up(error_from_errno(errno, "opening it").message);
-      return;
-    }
     start();
     try {
       thread_ = std::jthread([this] { run(); });
     } catch (const std::system_error& error) {
-      give_up(fmt::format("cannot start a thread: {}", error.what()));
+      give_up(fmt::format("cannot start a thread: {}. Raise the limit on threads, and mount it again.", error.what()));
     }
   }
 
@@ -42,6 +37,8 @@ class DirectoryWatcher::Impl {
   static constexpr size_t kFirstScanDirectories = 1'000;
   static constexpr size_t kScanStepDirectories = 250;  // events wait meanwhile
   static constexpr size_t kMaxDeferredChanges = 16'384;
+  static constexpr size_t kMaxUnmergedChanges = 64;
+  static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced. Move it back, or mount it again.";
   // No event reports that an ancestor has moved, or that a directory that is still open has been removed.
   static constexpr int kRootCheckMs = 500;
 
@@ -64,6 +61,19 @@ class DirectoryWatcher::Impl {
     retry_at_ = Deadline::in_ms(options_.retry_ms);
   }
 
+  bool open_root() {
+    if (root_fd_) return true;
+    OwnedFd opened(PosixFiles::system(), ::open(root_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+    if (!opened) {
+      give_up(error_from_errno(errno, "opening it").message);
+    } else if (options_.is_root && !options_.is_root(opened.get())) {
+      give_up(kRootIsGone);
+    } else {
+      root_fd_ = std::move(opened);
+    }
+    return static_cast<bool>(root_fd_);
+  }
+
   bool check_root() {
     struct stat opened = {};
     struct stat named = {};
@@ -71,14 +81,14 @@ class DirectoryWatcher::Impl {
         named.st_ino == opened.st_ino) {
       return true;
     }
-    give_up("it was moved, removed or replaced. Move it back, or mount it again.");
+    give_up(kRootIsGone);
     return false;
   }
 
   void start() {
     tree_.reset();
     changes_.clear();
-    if (!check_root()) return;
+    if (!open_root() || !check_root()) return;
     Result<std::unique_ptr<WatchedTree>> tree = WatchedTree::open(root_fd_.get(), options_.limits);
     if (!tree) return give_up(tree.error().message);
     tree_ = std::move(*tree);
@@ -99,6 +109,18 @@ class DirectoryWatcher::Impl {
     });
   }
 
+  // on_change has seen each of these changes once, so it already knows which directories have moved.
+  void merge_deferred() {
+    if (changes_.size() <= kMaxUnmergedChanges || !handlers_.busy_directory) return;
+    ChangeSet merged;
+    std::erase_if(changes_, [&](const auto& change) {
+      std::optional<Path> directory = handlers_.busy_directory(change.first);
+      if (directory) merged.emplace(*directory, WatchHandlers::Change::directory_attributes);
+      return directory.has_value();
+    });
+    changes_.merge(merged);
+  }
+
   void step() {
     if (!check_root()) return;
     if (!tree_->read_events(changes_) || changes_.size() > kMaxDeferredChanges) {
@@ -109,9 +131,11 @@ class DirectoryWatcher::Impl {
     deliver(false);
     scan(kScanStepDirectories);
     deliver(true);
+    merge_deferred();
   }
 
   int wait_ms() const {
+    if (tree_ == nullptr && !wakeup_) return kRootCheckMs;  // only a timeout notices the destructor
     if (tree_ == nullptr) return static_cast<int>(retry_at_.remaining_ns() / kNsPerMs) + 1;
     if (!tree_->is_complete()) return 0;
     return changes_.empty() ? kRootCheckMs : 1;
@@ -134,9 +158,9 @@ class DirectoryWatcher::Impl {
   const WatchHandlers handlers_;
   const WatchOptions options_;
   OwnedFd wakeup_;
-  OwnedFd root_fd_;
   std::atomic<bool> stopping_{false};
   // Only the thread uses these, once it has started.
+  OwnedFd root_fd_;
   std::unique_ptr<WatchedTree> tree_;  // nullptr after a failure
   ChangeSet changes_;                  // not yet accepted by the handler
   std::optional<std::string> state_;

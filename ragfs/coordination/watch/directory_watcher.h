@@ -1,13 +1,13 @@
 // DirectoryWatcher: reports the changes in a local directory tree, using inotify.
 //
-// It calls two handlers. on_change receives the changed paths. on_state says whether every directory is watched.
+// Its handler on_change receives the changed paths. on_state says whether every directory is watched.
 // While that is so, every change is reported after it has happened, with these exceptions:
 // - writes through mmap() or through another hard link, and new mount points;
 // - changes of the temporary files and lock files of RAGFS.
 //
-// Like localfs, a watcher opens its root directory only once. It fails if that directory is no longer at its path.
-// After a failure, it passes the reason to on_state and tries again later. It does not try again if it could not open
-// the root or start its thread. After lost events, it scans the tree again at once.
+// Like localfs, a watcher keeps its root directory open. It fails if that directory is no longer at its path.
+// After a failure, it passes the reason to on_state and tries again later, unless it could not start its thread.
+// After lost events, it scans the tree again at once.
 // Thread safety: the handlers run in the constructor or on the watcher's own thread, one at a time. The object belongs
 // to one thread at a time.
 #pragma once
@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "ragfs/coordination/watch/watch_budget.h"
@@ -33,11 +34,16 @@ struct WatchHandlers {
   std::function<bool(PathView path, Change change)> on_change;
   // `reason` says why changes may be missed; "" = every directory is watched. Called only if the state differs.
   std::function<void(std::string reason)> on_state;
+  // Optional. Returns a directory above `path` below which on_change defers everything, as during a recursive removal.
+  // If many changes are deferred, those below it are replaced by one `directory_attributes`.
+  std::function<std::optional<Path>(PathView path)> busy_directory = {};
 };
 
 struct WatchOptions {
   WatchLimits limits;
   int64_t retry_ms = 60'000;  // after a failure
+  // Optional. Whether the directory that the root's path leads to is the one to watch.
+  std::function<bool(int directory_fd)> is_root = {};
 };
 
 class DirectoryWatcher {

@@ -15,7 +15,8 @@ namespace {
 // A watcher, and a record of what it has reported. A change reads like "file /a".
 class RecordingWatcher {
  public:
-  RecordingWatcher(const std::string& root, const WatchOptions& options, std::function<bool(PathView)> accept = {})
+  RecordingWatcher(const std::string& root, const WatchOptions& options, std::function<bool(PathView)> accept = {},
+                   std::function<std::optional<Path>(PathView)> busy_directory = {})
       : accept_(std::move(accept)),
         watcher_(root,
                  {[this](PathView path, WatchHandlers::Change change) { return record(path, change); },
@@ -23,7 +24,8 @@ class RecordingWatcher {
                     const MutexLock lock(mutex_);
                     states_.push_back(std::move(reason));
                     changed_.notify_all();
-                  }},
+                  },
+                  std::move(busy_directory)},
                  options) {}
 
   // Waits for `change`. Returns the changes since the last call, or "timeout".
@@ -154,6 +156,34 @@ TEST_F(DirectoryWatcherTest, RepeatsADeferredChangeWithoutDelayingOthers) {
   EXPECT_EQ(watcher.until("file /other"), Changes{"file /other"});
   intent_is_open = false;
   EXPECT_TRUE(watcher.sees("file /busy"));
+}
+
+TEST_F(DirectoryWatcherTest, MergesManyDeferredChangesBelowABusyDirectory) {
+  make("/busy");
+  const Path busy = Path::join(Path(), "busy").value();
+  const auto is_below = [&](PathView path) { return path.text().starts_with("/busy/"); };
+  std::atomic<bool> intent_is_open = true;
+  RecordingWatcher watcher(
+      root, options, [&](PathView path) { return !is_below(path) || !intent_is_open; },
+      [&](PathView path) { return is_below(path) ? std::optional(busy) : std::nullopt; });
+  for (int index = 0; index < 65; ++index) touch(fmt::format("/busy/{}", index));
+  EXPECT_EQ(watcher.until("attributes /busy"), Changes{"attributes /busy"});
+  intent_is_open = false;
+  touch("/last");
+  EXPECT_EQ(watcher.until("file /last"), Changes{"file /last"});
+}
+
+TEST_F(DirectoryWatcherTest, WaitsUntilTheRightRootCanBeOpened) {
+  std::filesystem::remove(root);
+  options.is_root = [](int fd) { return ::faccessat(fd, "right", F_OK, 0) == 0; };
+  RecordingWatcher watcher(root, options);
+  EXPECT_TRUE(watcher.first_state().contains("opening it"));
+  make("");
+  ASSERT_TRUE(watcher.reaches("moved, removed or replaced"));
+  touch("/right");
+  ASSERT_TRUE(watcher.reaches(""));
+  touch("/f");
+  EXPECT_TRUE(watcher.sees("file /f"));
 }
 
 TEST_F(DirectoryWatcherTest, ScansLargeTreesInTheBackground) {

@@ -52,8 +52,11 @@ void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std
   std::vector<ProviderDisk> disks;
   for (const auto& shard : shards) disks.push_back(shard->describe());
   const auto gauge = [&](const char* name, State state) {
-    for (const ProviderDisk& disk : disks)
-      out.push_back({name, disk.state == state ? 1U : 0U, {{"dir", disk.directory}}});
+    for (const ProviderDisk& disk : disks) {
+      // Waiting for another process to release the disk is no failure, and must not raise an alert.
+      const bool waits = disk.state == State::absent && disk.reason.contains("in use by another process");
+      out.push_back({name, disk.state == state && !waits ? 1U : 0U, {{"dir", disk.directory}}});
+    }
   };
   gauge("disk_fenced", State::fenced);
   gauge("disk_suspended", State::suspended);
