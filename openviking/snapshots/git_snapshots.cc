@@ -140,15 +140,17 @@ ClientResult<bool> changes_any(GitStore& store, const GitCommit& commit, const s
 
 ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx) {
   if (auto valid = check_git_account(ctx.account); !valid) return std::unexpected(std::move(valid.error()));
+  Context uncached = ctx;  // the cache may not show a recent change by another program
+  uncached.bypass_cache = true;
   const GitOptions& options = client.options().git;
   if constexpr (feature::kS3.built) {
     if (options.s3) {
       const std::string& prefix = options.s3->prefix;
       const std::string key_prefix = fmt::format("{}{}{}/", prefix, prefix.empty() ? "" : "/", ctx.account);
-      return GitSnapshots(client, ctx, s3_git_storage(ctx, client.git_s3fs(), key_prefix));
+      return GitSnapshots(client, uncached, s3_git_storage(ctx, client.git_s3fs(), key_prefix));
     }
   }
-  return GitSnapshots(client, ctx, local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account)));
+  return GitSnapshots(client, uncached, local_git_storage(fmt::format("{}/{}", options.base_dir, ctx.account)));
 }
 
 std::string GitSnapshots::client_path(std::string_view path) const {
