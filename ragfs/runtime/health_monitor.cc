@@ -280,11 +280,12 @@ std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& r
   const ForkSafeLock lock(mutex_);
   for (const ComponentHealth& component : report.components) {
     KnownState& known = known_[*present.insert(component.subject()).first];
-    // CacheLayer logs each change of the coordination mode when it happens.
-    const auto is_quiet = [](const std::string& reason) { return reason.empty() || reason == kRevalidatingReason; };
-    const bool has_changed = known.state != component.state || known.reason != component.reason;
-    if (has_changed && !(is_quiet(known.reason) && is_quiet(component.reason))) changes.push_back(component);
-    known = {component.state, component.reason, component.since_ms};
+    // CacheLayer logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
+    // reason, so that it is logged here only between an outage and its recovery.
+    std::string reason = component.reason == kRevalidatingReason ? known.reason : component.reason;
+    const bool has_changed = known.state != component.state || known.reason != reason;
+    if (has_changed && !(known.reason.empty() && reason.empty())) changes.push_back(component);
+    known = {component.state, std::move(reason), component.since_ms};
   }
   // A failed mount is remembered after its unmount, so that mounting it again is logged as its recovery.
   const bool is_full = known_.size() > kMaxKnownStates;
