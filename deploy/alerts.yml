@@ -44,7 +44,9 @@ groups:
           description: "`ragfs disk list` shows the cause. Replace the disk, then run `ragfs disk attach`."
 
       - alert: RagfsCacheRevalidating
-        expr: ragfs_cache_coordination_degraded == 1 and on (job, instance) ragfs_cache_enabled == 1
+        expr: >-
+          ragfs_cache_coordination_degraded == 1 and on (job, instance) ragfs_cache_enabled == 1
+          unless on (job, instance, mount) ragfs_mount_up == 0
         for: 10m
         labels: {severity: warning}
         annotations:

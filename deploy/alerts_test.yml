@@ -89,6 +89,8 @@ tests:
     input_series:
       - {series: 'ragfs_cache_coordination_degraded{job="ragfs", instance="a", mount="/s3"}', values: 1x19 0x9}
       - {series: 'ragfs_cache_enabled{job="ragfs", instance="a"}', values: 1x30}
+      - {series: 'ragfs_cache_coordination_degraded{job="ragfs", instance="a", mount="/down"}', values: 1x30}
+      - {series: 'ragfs_mount_up{job="ragfs", instance="a", mount="/down"}', values: 0x30}
       - {series: 'ragfs_cache_coordination_degraded{job="ragfs", instance="b", mount="/s3"}', values: 1x19 0x9}
       - {series: 'ragfs_cache_enabled{job="ragfs", instance="b"}', values: 0x30}
     alert_rule_test:
