@@ -2,11 +2,13 @@
 
 import contextlib
 import fcntl
+import mmap
 import os
 import random
 import signal
 import socket
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -57,6 +59,33 @@ def wait_until(condition, seconds: float = 60) -> bool:
             return True
         time.sleep(0.02)
     return bool(condition())
+
+
+def wait_for_file_events(pid: int | str = "self") -> None:
+    """Waits until a RAGFS process without running calls has handled the inotify events of all earlier changes.
+
+    An event wakes the watcher's thread at once, so it has been handled when all threads sleep again.
+    """
+    idle_polls = 0
+
+    def is_awake(thread: Path) -> bool:
+        with contextlib.suppress(OSError):  # the thread has ended
+            return (thread / "stat").read_text().rpartition(") ")[2][0] in "RD"
+        return False
+
+    def stays_idle() -> bool:
+        nonlocal idle_polls
+        threads = set(Path(f"/proc/{pid}/task").iterdir()) - {Path(f"/proc/{pid}/task/{threading.get_native_id()}")}
+        idle_polls = 0 if any(map(is_awake, threads)) else idle_polls + 1
+        return idle_polls == 2  # the watcher also sleeps for a moment before it handles a deferred event
+
+    assert wait_until(stays_idle), f"process {pid} stays busy"
+
+
+def overwrite_unnoticed(file: Path | str, data: bytes) -> None:
+    """Replaces the content with `data` of the same size. Writing through mmap causes no inotify event."""
+    with open(file, "r+b") as opened, mmap.mmap(opened.fileno(), 0) as mapping:
+        mapping[:] = data
 
 
 class ServerProcess:

@@ -11,6 +11,7 @@ import pytest
 
 from browser import DOWN, ENTER, HOME, LEFT, RIGHT, TAB, chromium
 from ragfs_server import Server
+from support import wait_for_file_events
 
 pytestmark = pytest.mark.integration
 
@@ -65,6 +66,7 @@ def browse(browser, server):
     write_files(server.data, {"docs/.abstract.md": "All about *tides*.", "docs/.overview.md": "## Contents",
                               "docs/guide.md": GUIDE, "notes/log.txt": "first\nthe Gauge (north) broke\n"})
     (server.data / "void").mkdir()
+    wait_for_file_events(server.process.pid)
     # A link from another site opens the console, although this server rejects other cross-origin requests.
     browser.driver.get("data:text/html," + quote(f'<a href="{server.url}/#/files/local">link</a>'))
     browser.driver.find_element("tag name", "a").click()
@@ -281,6 +283,7 @@ def watch_an_outage(browser, server, redis):
         def read_and_check():
             new_file = f"other/{uuid.uuid4()}"
             write_files(server.data, {new_file: "a miss"})
+            wait_for_file_events(server.process.pid)
             assert {read(name) for name in [new_file, *20 * ["acme/plan.md"]]} == {200}
             return condition()
 

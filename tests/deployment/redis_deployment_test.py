@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from deployed import config_file, errors, python_calls, server, succeeds, write_files
-from support import ROOT, reserved_port, wait_until
+from support import ROOT, reserved_port, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -86,6 +86,7 @@ def test_the_cache_works_through_a_proxy(tmp_path, redis, password):
         assert is_hit(http, "f")
         batch = {"path": "/local/d", "content": "two", "abstract": "three"}
         assert http.json("POST", "/api/v1/context", batch)[0] == 200
+        wait_for_file_events(http.process.pid)
         assert get(http, "d/.abstract.md") == b"three" and is_hit(http, "d/.abstract.md")
         assert counters(http)["breaker_opened"] == counters(http)["delete_failed"] == 0
 

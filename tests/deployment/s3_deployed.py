@@ -99,10 +99,10 @@ def put_objects(store: str, objects: dict[str, str]) -> None:
 
 
 def objects_below(store: str, prefix: str) -> dict[str, str]:
-    """Returns the content of every object, by its key without `prefix`."""
+    """Returns the content of every object except the epoch record, by its key without `prefix`."""
     listing = ElementTree.fromstring(send(store, Request("GET", "/tree", {"list-type": "2", "prefix": prefix}, {}))[2])
     return {key.text.removeprefix(prefix): send(store, Request("GET", f"/tree/{key.text}", {}, {}))[2].decode()
-            for key in listing.findall(".//{*}Key")}
+            for key in listing.findall(".//{*}Key") if not key.text.endswith("/.ragfs-s3-epoch")}
 
 
 def session(store: str, *statements: dict) -> dict:

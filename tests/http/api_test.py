@@ -4,7 +4,7 @@ import concurrent.futures
 import json
 
 from ragfs_server import Server, slow_search
-from support import wait_until
+from support import overwrite_unnoticed, wait_until
 
 
 def create_files(server):
@@ -135,7 +135,7 @@ def test_cache_routes(server):
     assert top and top[0]["path"] == "/local/a" and top[0]["reads"] >= 3, f"/local/a is the hottest key: {top}"
     assert server.json("GET", "/api/v1/cache/top?path=/other")[1] == {"keys": [], "more": False}
     assert server.json("POST", "/api/v1/cache/warm", {"path": "/local"})[1]["cached"] == 1
-    (server.data / "a").write_bytes(b"new")
+    overwrite_unnoticed(server.data / "a", b"new")
     assert server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})[0] == 200
     assert read() == b"new"
     assert server.metric("ragfs_http_requests_total") >= 8, "metrics"

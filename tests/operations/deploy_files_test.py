@@ -11,7 +11,7 @@ import pytest
 from prometheus_server import PrometheusServer, prometheus_tool
 from ragfs_server import Server
 from s3_test import KEY, SECRET, minio  # noqa: F401: a fixture
-from support import BUILD, ROOT, run, wait_until
+from support import BUILD, ROOT, run, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -65,6 +65,7 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):  # noqa: 
             # The cache has not seen this directory, so the first read is a miss.
             (second.data / name).mkdir()
             (second.data / name / "f").write_text("x")
+            wait_for_file_events(second.process.pid)
             for _ in range(2):
                 assert second.request("GET", f"/api/v1/files?path=/local/{name}/f")[0] == 200
             empty.difference_update([query for query in empty if any(

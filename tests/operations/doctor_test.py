@@ -95,13 +95,12 @@ def test_fails_for_a_removed_cache_directory(tmp_path):
 
 
 def test_leaves_the_cache_of_a_server_alone(tmp_path, redis):
-    options = ("--root", roots.make_tree(tmp_path / "tree", {}), "--cache", redis.url)
+    options = ("--root", roots.make_tree(tmp_path / "tree", {"f": b"content"}), "--cache", redis.url)
     with roots.serving(*options) as (_, request):
-        assert wait_until(lambda: json.loads(request("/api/v1/cache/stats"))["availability"] == "active")
-        [pointer] = redis.cli("keys", "*epoch*").split()
-        before = redis.cli("--no-raw", "get", pointer)
+        assert wait_until(lambda: request("/api/v1/files?path=/f") and redis.cli("keys", "*:file:*"))
+        [key] = redis.cli("keys", "*:file:*").split()
         assert "stored and read back" in roots.ragfs(*options, "doctor").stdout
-        assert redis.cli("--no-raw", "get", pointer) == before
+        assert "content" in redis.cli("--no-raw", "get", key)
 
 
 def test_fails_for_a_cache_larger_than_memory(ragfs, redis):

@@ -15,8 +15,8 @@ import pytest
 
 from ragfs_server import Server
 from roots import serving
-from support import BUILD, run, wait_until
-from workers import EMBEDDED, worker_env
+from support import BUILD, overwrite_unnoticed, run, wait_until
+from workers import EMBEDDED, NO_CACHE, worker_env
 
 NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
@@ -25,6 +25,7 @@ MEMORY = f"{{{EXACT}}}"
 DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0, "
         f"admission: on_put, flush_ms: 1}}}}, {EXACT}}}")
 MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
+EDITED = "THE SECRET OF ACME"
 # Evaluates each line of standard input, and prints the result.
 MODULE = """
 import os, sys, ragfs_python
@@ -120,15 +121,17 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
         reply(*cache, "on")
         assert is_hit("other")
 
-        (server.data / "acme/f").write_text("edited")
-        assert reply(*cache, "verify", code=NEGATIVE)["mismatched_paths"] == ["/acme/f"]
-        assert read(server, "/local/acme/f") == "edited"
+        overwrite_unnoticed(server.data / "acme/f", EDITED.encode())
+        # The directory's listing has the file's old time, if it is cached.
+        assert set(reply(*cache, "verify", code=NEGATIVE)["mismatched_paths"]) - {"/acme"} == {"/acme/f"}
+        assert read(server, "/local/acme/f") == EDITED
         for command in ("flush", "new-epoch"):
-            (server.data / "acme/f").write_text(command)
+            text = command.ljust(len(EDITED))
+            overwrite_unnoticed(server.data / "acme/f", text.encode())
             reply(*cache, command)
             assert wait_until(lambda: reply(*cache, "stats")["availability"] == "active")
             assert reply(*cache, "warm")["read"] >= 1
-            assert is_hit("acme") and read(server, "/local/acme/f") == command
+            assert is_hit("acme") and read(server, "/local/acme/f") == text
 
         elsewhere = ragfs("--root", server.home / "disk", "cache", "stats")
         assert elsewhere.returncode == NO_PROCESS and f"(ragfs serve) serves {server.data}" in elsewhere.stderr
@@ -173,13 +176,12 @@ def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
     config = "storage: " + json.dumps({"agfs": agfs})
     (tmp_path / "ragfs.yaml").write_text(config)
     tree = ("-c", tmp_path / "ragfs.yaml")
-    with serving(*tree):
-        assert wait_until(lambda: reply(*tree, "cache", "stats")["availability"] == "active")
-        [pointer] = redis.cli("keys", "*epoch*").split()
-        claim = redis.cli("--no-raw", "get", pointer)
+    with serving(*tree) as (_, request):
+        assert wait_until(lambda: request("/api/v1/files?path=/acme/f") and redis.cli("keys", "*:file:*"))
+        [key] = redis.cli("keys", "*:file:*").split()
         for options in (tree, ("--root", tmp_path / "data", "--cache", redis.url)):
             assert "cache provider redis" in ragfs(*options, "doctor").stdout
-        assert redis.cli("keys", "*epoch*").split() == [pointer] and redis.cli("--no-raw", "get", pointer) == claim
+        assert "the secret of acme" in redis.cli("--no-raw", "get", key)
     # Without a process, a command needs the configuration twice, although a pipe can be read only once.
     for command in (["cache", "flush"], ["doctor"]):
         run([BUILD / "ragfs", "-c", "/dev/stdin", *command], stdin=config)
@@ -222,9 +224,9 @@ def test_python_module_is_found_by_its_mounts(tmp_path):
         stats = reply(*tree, "stats")
         assert stats["process"] == {"pid": module.pid, "program": "Python module"}
         assert stats["requests"] >= 2000 and stats["hit_ratio"] > 0.99 and stats["p50_ns"] > 0
-        (tmp_path / "data/acme/f").write_text("edited")
+        overwrite_unnoticed(tmp_path / "data/acme/f", EDITED.encode())
         reply(*tree, "cache", "invalidate", "/acme/f")
-        assert module.run("client.read('/local/acme/f')") == "b'edited'"
+        assert module.run("client.read('/local/acme/f')") == repr(EDITED.encode())
         assert f"process {module.pid}: mount /local" in ragfs(*tree, "doctor").stdout
 
         # A child of fork() neither changes nor removes its parent's entry, and does not keep the socket alive.
@@ -241,7 +243,7 @@ def test_several_processes_are_each_reported(tmp_path):
     make_tree(tmp_path)
     tree = ("--root", tmp_path / "data")
     shared = f"{MODULE_CACHE}      shared: true\n"
-    with python_module(shared) as first, python_module(shared) as second, python_module("") as uncached, \
+    with python_module(shared) as first, python_module(shared) as second, python_module(NO_CACHE) as uncached, \
             python_module() as unrelated:
         for module, path in ((first, "/local"), (second, "/elsewhere"), (uncached, "/local")):
             mount(module, tmp_path / "data", path)

@@ -19,7 +19,7 @@ def settings(*options) -> dict:
 def test_options_become_settings(tmp_path, monkeypatch):
     def check(root, section, **expected):
         [mount] = settings("--root", root)["mounts"]
-        assert {key: mount[section][key] for key in expected} == expected and mount["revalidate_ms"] == 1000
+        assert {key: mount[section][key] for key in expected} == expected
 
     check("s3://bucket/a//b@c/", "s3", bucket="bucket", prefix="a/b@c")
     check(f"sqlite://{tmp_path}/a.db", "sql", backend="sqlite", db_path=f"{tmp_path}/a.db")

@@ -10,6 +10,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import oracle
+from support import overwrite_unnoticed, wait_for_file_events
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
@@ -66,6 +67,7 @@ async def outcome(client, name: str, args: tuple, kwargs: dict):
 
 async def compare(client: AsyncClient, cached: bool) -> None:
     """Both clients give the same outcomes. Hits are inline if `cached`, and everything else uses the executor."""
+    wait_for_file_events()
     executor = use_executor()
     for item in HITS + MISSING + OTHERS + INVALID:
         first = await outcome(client, *item)
@@ -212,9 +214,8 @@ async def locks(client: AsyncClient) -> None:
 async def sampling(client: AsyncClient) -> None:
     """With verify_sample: 50, an external edit is found although the hits are inline."""
     assert await client.read(FILE) == await client.read(FILE) == b"text"
-    with open(f"{ROOT}/a/d/f.md", "wb") as file:
-        file.write(b"external")
-    assert [await client.read(FILE) for _ in range(60)][-1] == b"external"
+    overwrite_unnoticed(f"{ROOT}/a/d/f.md", b"edit")
+    assert [await client.read(FILE) for _ in range(60)][-1] == b"edit"
 
 
 def main() -> None:
@@ -223,6 +224,7 @@ def main() -> None:
     client = AsyncClient(ragfs_python.RAGFSBindingClient(config={"service_name": "t", **encryption}))
     asyncio.run(client.mount("localfs", "/local", {"local_dir": ROOT}))
     asyncio.run(client.write(FILE, b"text"))
+    wait_for_file_events()  # those of the new directories make the file's next read a miss
     if SCENARIO in ("plain", "encrypted"):
         same_results(client)
     else:

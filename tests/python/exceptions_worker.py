@@ -12,6 +12,7 @@ from pathlib import Path
 
 import upstream
 from redis_server import RedisServer
+from support import wait_for_file_events
 
 sys.path.append(str(upstream.package()))
 upstream.stub_missing_imports()
@@ -46,6 +47,7 @@ def local_failures() -> None:
         client.write(path, b"x")
     for name, mode in (("read-only/f", 0o444), ("read-only", 0o555), ("secret", 0), ("private", 0)):
         (ROOT / "local" / name).chmod(mode)
+    wait_for_file_events()
     user = os.geteuid()
     os.seteuid(user or NOBODY)
     for method, *arguments in (("read", "/m/secret"), ("ls", "/m/private"), ("write", "/m/read-only/f", b""),
@@ -71,6 +73,7 @@ def encryption_failures() -> None:
     client.write("/m/d/f", b"x", ctx=ctx)
     record("encrypted write to a directory", client.write, "/m/d", b"x", ctx=ctx)
     (folder / "d/f").write_bytes((folder / "d/f").read_bytes() + b"x")
+    wait_for_file_events()
     record("damaged ciphertext", client.read, "/m/d/f", ctx=ctx)
     record("no root key", new_client().mount, "localfs", "/m", {"local_dir": str(folder)})
 

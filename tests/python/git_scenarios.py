@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from git_client import AUTHOR, MAIN, RAGFSBindingClient, failure, open_client, put
+from support import overwrite_unnoticed
 
 NOBODY = 65534
 
@@ -197,6 +198,9 @@ def unusual_names(work):
     client.git_commit(**AUTHOR, message="2")
     assert client.git_restore(**AUTHOR, source_commit=first["commit_oid"])["written"] == len(files)
     assert {name: (account / name).read_bytes() for name in files} == files
+    assert client.read("/local/acme/d/f") == b"5"
+    overwrite_unnoticed(account / "d/f", b"6")
+    assert client.git_commit(**AUTHOR, message="not from the cache")["changed"] == 1
 
 
 print(json.dumps(globals()[sys.argv[1]](*json.loads(sys.argv[2]))))

@@ -3,7 +3,7 @@
 record() runs the calls on a module, and differences() compares the results with upstream's (oracle_calls.json). Times,
 UUIDs and the work directory are normalised. As a program, this prints the results of ragfs_python as JSON:
 
-    PYTHONPATH=build/debug/python python3 tests/python/oracle.py WORK_DIRECTORY
+    PYTHONPATH=build/debug/python:tests python3 tests/python/oracle.py WORK_DIRECTORY
 """
 
 import asyncio
@@ -101,10 +101,13 @@ class Names:
         return value
 
     def make_tree(self, path: str) -> str:
+        from support import wait_for_file_events  # the benchmarks import this module without it
+
         for name, data in TREE.items():
             file = Path(f"{self.work}/root{path[len('/local'):]}", name)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(data)
+        wait_for_file_events()
         return "tree made"
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""Checks that the module logs an outage and its end once, and does not poll S3 while it is idle.
+"""Checks that the module logs an outage and its end once, and does not check the health of S3 while it is idle.
 
 Argument: a directory. Prints "done".
 """
@@ -33,6 +33,11 @@ def write(path: str) -> bool:
     return False
 
 
+def other_requests() -> list:
+    """Returns the method and the path of each request, except the reads of the epoch record."""
+    return [request[:2] for request in list(proxy.requests) if request[:2] != ("GET", "/tree/.ragfs-s3-epoch")]
+
+
 def expect_outage(name: str, stop, start, writes_succeed: bool) -> None:
     stop()
     assert wait_until(lambda: write("/s3/file") == writes_succeed and logged(f"{name} state=down")), log.read_text()
@@ -54,7 +59,7 @@ with (reserved_port() as port, minio_process(root, port) as minio, RedisServer()
                                                      "log": {"level": "WARNING", "output": str(log)}})
     client.mount("s3fs", "/s3", {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{proxy.port}",
                                  "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True})
-    requests = len(proxy.requests)
+    requests = len(other_requests())
     # A local directory is polled. Its log line shows that the monitor has run while the client was idle.
     (root / "files").mkdir()
     client.mount("localfs", "/local", {"local_dir": str(root / "files")})
@@ -63,10 +68,10 @@ with (reserved_port() as port, minio_process(root, port) as minio, RedisServer()
         file.unlink()
     (root / "files").rmdir()
     assert wait_until(lambda: logged("name=/local state=down")), log.read_text()
-    assert len(proxy.requests) == requests, proxy.requests[requests:]
+    assert other_requests()[requests:] == []
     client.unmount("/local")
     assert client.health()["status"] == "healthy"
-    assert [request[:2] for request in proxy.requests[requests:]] == [("GET", "/tree/.ragfs-s3-health")]
+    assert other_requests()[requests:] == [("GET", "/tree/.ragfs-s3-health")]
 
     expect_outage("/s3", minio.stop, minio.start, writes_succeed=False)
     expect_outage("redis", redis.kill, redis.start, writes_succeed=True)

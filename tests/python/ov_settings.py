@@ -18,6 +18,7 @@ from pathlib import Path
 
 import upstream
 from recording_proxy import RecordingProxy
+from support import wait_for_file_events
 
 WORK, SERVERS = Path(sys.argv[1]), json.loads(sys.argv[2])
 CONF = WORK / "ov.conf"
@@ -208,6 +209,7 @@ def cached_traversal(folder):
         with started(folder, redis(), cachefs={**CACHED, "traversal_mode": mode}) as client:
             (folder / "viking" / mode).mkdir()
             (folder / "viking" / mode / "f").write_text("needle\n")
+            wait_for_file_events()
             for _ in range(2):
                 assert client.grep(f"/local/{mode}", "needle", recursive=True)["count"] == 1
             assert (hits(client) > 0) == (mode == "cached_traversal")

@@ -15,7 +15,7 @@ from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from s3_test import KEY, SECRET, minio  # noqa: F401
 from ragfs_server import Server
-from support import wait_until
+from support import wait_for_file_events, wait_until
 from workers import EMBEDDED, NO_CACHE, OURS
 
 D = "/local/a/d"
@@ -216,6 +216,7 @@ def test_lock_files_leave_no_trace(store):
     peer.write(f"{D}/f", b"x")
     for name, target in (("link", "d"), ("loop", "loop"), ("outside", "/")):
         (store.root / "a" / name).symlink_to(target)
+        wait_for_file_events(peer.process.pid)
         peer.mv(f"/local/a/{name}", "/local/a/renamed")
         peer.rm("/local/a/renamed", True)
     for method, *arguments in (("rm", "/local/no/such", True), ("mv", "/local/no/such", "/local/nor/this"),
@@ -224,6 +225,7 @@ def test_lock_files_leave_no_trace(store):
             getattr(peer, method)(*arguments)
     (store.root / "a/empty").mkdir()
     (store.root / "a/empty/.exact.ovlock.f.0").write_text("dead:1:E")
+    wait_for_file_events(peer.process.pid)
     peer.rm("/local/a/empty")
     assert {str(path.relative_to(store.root)) for path in store.root.rglob("*")} == {
         "backend_meta.json", "a", "a/d", "a/d/f"}
