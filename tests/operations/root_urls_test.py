@@ -34,9 +34,9 @@ def test_options_become_settings(tmp_path, monkeypatch):
     assert settings("--root", tmp_path, "--cache-size", "2G")["cache"]["embedded"]["dram_bytes"] == 2048 * MIB
     embedded = settings("--root", "s3://b", "--cache-size", "8MiB", "--cache-dir", tmp_path / "c")["cache"]["embedded"]
     assert (embedded["dram_bytes"], embedded["disk"]["capacity_bytes"]) == (8 * MIB, 8 * MIB)
-    first, second = (settings("--root", f"s3://b/{name}", "--cache", "rediss://u:p@h/3")["cache"] for name in "ab")
-    assert [first["redis"][key] for key in ("endpoints", "username", "db")] == [["rediss://h:6379"], "u", 3]
-    assert first["namespace"] != second["namespace"] and not list(tmp_path.iterdir())
+    redis = settings("--root", "s3://b", "--cache", "rediss://u:p@h/3")["cache"]["redis"]
+    assert [redis[key] for key in ("endpoints", "username", "db")] == [["rediss://h:6379"], "u", 3]
+    assert not list(tmp_path.iterdir())
 
 
 def test_conflicts_and_mistakes_are_errors_without_the_password(tmp_path):

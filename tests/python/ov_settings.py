@@ -80,12 +80,12 @@ def hits(client) -> int:
 
 
 def is_cached(client, path: str = "/local/a/f", size: int = 5) -> bool:
-    """Overwrites the file twice, and checks that reads follow."""
+    """Overwrites the file twice, and checks that reads follow. Hits of our default cache do not count."""
     before = hits(client)
     for data in (b"1" * size, b"2" * size):
         client.write(path, data)
         assert client.read(path) == client.read(path) == data
-    return hits(client) > before
+    return hits(client) > before and not (OURS and client.cache_stats()["provider"] == "embedded")
 
 
 def leave_message_unacknowledged(client, queue: str = "/queue/jobs") -> None:
