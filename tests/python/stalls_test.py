@@ -6,7 +6,7 @@ import pytest
 
 from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401
 from s3_test import KEY, SECRET, minio  # noqa: F401
-from workers import EMBEDDED, run_script
+from workers import EMBEDDED, NO_CACHE, run_script
 
 
 def run_scenario(name: str, argument, config: str = "") -> None:
@@ -26,7 +26,7 @@ def server(request):
 @pytest.mark.integration
 def test_silent_server(server):
     run_scenario("interrupt_every_call", server, EMBEDDED)
-    run_scenario("time_out_only_in_silence", server)
+    run_scenario("time_out_only_in_silence", server, NO_CACHE)
     run_scenario("interrupt_during_renewal", server)
     run_scenario("abandon_mutations", server, EMBEDDED)
 
@@ -38,7 +38,7 @@ def test_silent_mariadb_with_tls(mariadb_with_tls):  # noqa: F811
 
 @pytest.mark.full
 def test_default_timeouts(server):
-    run_scenario("time_out_by_default", server)
+    run_scenario("time_out_by_default", server, NO_CACHE)
 
 
 @pytest.mark.parametrize("provider", ["memory", "filesystem"])

@@ -160,7 +160,8 @@ def time_out_only_in_silence(server: dict) -> None:
 
     for call in (client.read, client.touch, client.rm):
         proxy.stall()
-        expect_timeout(4, call, "/m/f")
+        # Less than the default timeout. A mutation may first wait for the epoch record and for a new connection.
+        expect_timeout(18, call, "/m/f")
         proxy.resume()
         assert client.stat("/m/f", ctx=UNCACHED)["size"] == 3
     if not is_sql:  # each new SQL connection would add its connect timeout
