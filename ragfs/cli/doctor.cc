@@ -56,6 +56,7 @@ ExitCode run_doctor(Session& session) {
   Console& console = session.console();
   const std::vector<Finding> findings = collect_findings(session);
   ExitCode code = ExitCode::ok;
+  bool has_warnings = false;
   Json list = Json::array();
   for (const Finding& finding : findings) {
     code = first_failure(code, finding.code);
@@ -64,8 +65,11 @@ ExitCode run_doctor(Session& session) {
           {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});
       continue;
     }
-    const std::string mark =
-        finding.passed() ? console.styled(Style::good, "ok  ") : console.styled(Style::bad, "FAIL");
+    const bool is_warning = finding.detail.starts_with("warning: ");
+    has_warnings = has_warnings || is_warning;
+    const std::string mark = !finding.passed() ? console.styled(Style::bad, "FAIL")
+                             : is_warning      ? std::string("warn")
+                                               : console.styled(Style::good, "ok  ");
     // The detail has one line per problem.
     std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
     for (const std::string_view line : split_text(finding.detail, '\n')) {
@@ -76,8 +80,10 @@ ExitCode run_doctor(Session& session) {
   }
   if (console.json()) {
     console.print_json({{"findings", std::move(list)}, {"ok", code == ExitCode::ok}});
+  } else if (code != ExitCode::ok) {
+    console.line("some checks failed; see FAIL above");
   } else {
-    console.line(code == ExitCode::ok ? "all checks passed" : "some checks failed; see FAIL above");
+    console.line(has_warnings ? "no check failed, but there are warnings; see above" : "all checks passed");
   }
   return code;
 }

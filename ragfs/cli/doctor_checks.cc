@@ -14,6 +14,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/config/node.h"
 #include "ragfs/config/overlay.h"
+#include "ragfs/coordination/redis/redis_log.h"
 #include "ragfs/runtime/factories.h"
 #include "ragfs/runtime/health_probe.h"
 #include "ragfs/runtime/health_rules.h"
@@ -146,6 +147,28 @@ void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] 
   }
 }
 
+// Polls a log that does not exist. Unlike a ping, that runs the log's script on a primary, and it changes nothing.
+void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kRedis.built) {
+    const RedisSection* const server = instance.config().cache.coordination_redis();
+    const auto may_span_hosts = [](const MountStatus& mount) {
+      return mount.storage == Storage::s3 || mount.storage == Storage::database_server;
+    };
+    if (server == nullptr || std::ranges::none_of(instance.mounts(), may_span_hosts)) return;
+    CacheConfig settings;
+    settings.redis = *server;
+    settings.redis.read_from_replica = false;
+    const auto client = open_shared_redis_client(settings);
+    if (!client) return findings.push_back(failure_finding("coordination Redis", client.error()));
+    const auto log = open_redis_log(*client, server->key_prefix, /*tree_hash=*/0, "doctor",
+                                    Deadline::in_ms(kCheckTimeoutMs), kCheckTimeoutMs);
+    if (log || log.error().code == ErrorCode::not_found) return findings.push_back({"coordination Redis", "works"});
+    findings.push_back({"coordination Redis", log.error().text(),
+                        "check that the server of cache.coordination.redis is running, and its password and ACL",
+                        ExitCode::cache});
+  }
+}
+
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
@@ -157,6 +180,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     const Result<void> reached = redis_check(instance.lock_server())(Deadline::in_ms(kCheckTimeoutMs));
     findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));
   }
+  check_coordination_redis(instance, findings);
   findings.push_back(check_provider(instance));
   if (!findings.back().passed()) return;
   for (const std::string& warning : instance.provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {

@@ -86,16 +86,12 @@ class ModeLog {
  public:
   ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
 
-  void start(bool has_warned) {
-    has_warned_ = has_warned;
-    is_started_ = true;
-  }
-  // A recovery is a warning too, so that it appears in every log that shows the degraded state.
+  void start() { is_started_ = true; }
   void write(const CoordinationStatus& status) {
     if (!is_started_) return;
     const bool revalidates = status.mode == CoordinationMode::revalidate;
     log_->write_rate_limited(
-        has_warned_.exchange(revalidates) || revalidates ? LogLevel::warn : LogLevel::info,
+        revalidates ? LogLevel::warn : LogLevel::info,
         fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
                     revalidates ? " reason=" + dump(Json(status.reason)) : ""));
   }
@@ -104,7 +100,6 @@ class ModeLog {
   const std::shared_ptr<Log> log_;
   const std::string mount_;
   std::atomic<bool> is_started_{false};
-  std::atomic<bool> has_warned_{false};
 };
 
 // The first scan of a large local tree is no reason for a warning.
@@ -249,7 +244,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
           plan.tree.config.local_dir, plan.tree.backend->traits().identity);
     });
   }
-  mode_log->start(needs_warning(cache.coordinator().status()));
+  mode_log->start();
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
   if (!on_) cache.set_enabled(false);

@@ -55,7 +55,7 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   }
   if (is_cached && cached->is_degraded && cache.on) {
     return as(degraded, std::string(kRevalidatingReason), cached->coordination->reason,
-              "reads are correct but slower; full caching resumes by itself when the cause is removed");
+              "reads are correct but slower; the log gives the cause, and full caching resumes when it is removed");
   }
   return health;
 }

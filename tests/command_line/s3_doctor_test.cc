@@ -1,6 +1,7 @@
 // Tests `ragfs doctor` with an S3 mount.
 #include <gtest/gtest.h>
 
+#include "ragfs/base/features.h"
 #include "tests/command_line/program.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
@@ -13,11 +14,11 @@ using s3_test::S3Server;
 class S3DoctorCommand : public CommandLineTest {
  protected:
   Outcome doctor(const std::string& bucket, const std::string& endpoint, const std::string& key,
-                 const std::string& secret) {
+                 const std::string& secret, const std::string& more_settings = "") {
     dir_.write("secret", secret + "\n");
     dir_.write("ragfs.yaml", "storage:\n  agfs:\n    mounts:\n      - {path: /local, type: s3fs, s3: {bucket: " +
                                  bucket + ", endpoint: '" + endpoint + "', access_key_id: " + key +
-                                 ", secret_access_key_file: secret, attempts: 1}}\n");
+                                 ", secret_access_key_file: secret, attempts: 1}}\n" + more_settings);
     return run({"--config", dir_.file("ragfs.yaml"), "doctor"});
   }
 };
@@ -39,6 +40,12 @@ TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors) {
   expect_failure(doctor(bucket, endpoint, S3Server::kAccessKey, "wrong"), "check the secret access key");
   expect_failure(doctor(bucket, endpoint, "nobody", S3Server::kSecretKey), "check the access key ID");
   expect_failure(doctor(bucket, "http://127.0.0.1:1", S3Server::kAccessKey, S3Server::kSecretKey), "Failed to connect");
+  if constexpr (feature::kRedis.built) {
+    const Outcome no_redis = doctor(bucket, endpoint, S3Server::kAccessKey, S3Server::kSecretKey,
+                                    "    cache: {coordination: {redis: {endpoints: ['redis://127.0.0.1:1']}}}\n");
+    expect_failure(no_redis, "FAIL  coordination Redis: ");
+    expect_failure(no_redis, "redis 127.0.0.1:1");
+  }
 }
 
 TEST_F(S3DoctorCommand, WarnsAboutClockSkew) {

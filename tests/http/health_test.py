@@ -42,6 +42,9 @@ def test_reports_removed_directory():
         assert wait_until(lambda: degraded_by(server, "mount /local", "was removed")), health(server)
         assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 1, "failed": 1}
         assert server.request("GET", "/health")[0] == 200, "a degraded server still returns 200"
+        for method, route in (("PUT", "files"), ("POST", "files"), ("POST", "directories")):
+            status, _, body = server.request(method, f"/api/v1/{route}?path=/local/a", b"", OPERATOR)
+            assert status == 500 and b"was removed" in body, (method, route, body)
         assert server.request("PUT", "/api/v1/files?path=/memfs/a", b"x", OPERATOR)[0] == 200
         assert server.json("POST", "/api/v1/unmount", {"path": "/local"}, OPERATOR)[0] == 200
         assert wait_until(lambda: is_healthy(server)), f"healthy after the unmount: {health(server)}"

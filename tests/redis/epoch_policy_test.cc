@@ -151,6 +151,7 @@ TEST_F(EpochPolicy, WritesContinueWithoutRedisAndCachingReturns) {
   server.kill();
   const LogGrant without = write(a, old.epoch).value();
   EXPECT_TRUE(without.may_write && without.log == nullptr);
+  EXPECT_TRUE(without.reason.contains("Last cause: redis 127.0.0.1:")) << without.reason;
   clock.advance_ms(10'000);
   EXPECT_EQ(renew(a).epoch, without.epoch) << "Redis is still down";
   server.start();
@@ -179,6 +180,7 @@ TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
     const LogGrant none = write(a).value();
     EXPECT_EQ(none.log, nullptr);
     EXPECT_EQ(write(b).value().epoch, none.epoch);
+    EXPECT_TRUE(read(b).reason.ends_with(excluded.reason)) << "the precise cause is kept";
 
     const int64_t retry_ns = (record().changed_at_unix_s + int64_t{20}) * kNsPerSec;
     clock.advance_ns(retry_ns - clock.wall_ns() - 1);

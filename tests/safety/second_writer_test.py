@@ -146,9 +146,10 @@ def test_revalidation_is_reported_everywhere_and_ends_by_itself(tmp_path, data):
             assert 'ragfs_cache_coordination_degraded{mount="/"} 1' in metrics
             for command in (["stats"], ["cache", "stats"]):
                 assert "mode        revalidate for /: " in ragfs("-c", file, *command).stdout
-            assert "warning: every cache hit is revalidated: " in ragfs("-c", file, "doctor").stdout
+            doctor = ragfs("-c", file, "doctor").stdout
+            assert "warning: every cache hit is revalidated: " in doctor and "all checks passed" not in doctor
             writer.stdin.close()
-            assert wait_until(lambda: "warn action=coordination mount=/ mode=host" in server.log.read_text())
+            assert wait_until(lambda: "info action=coordination mount=/ mode=host" in server.log.read_text())
             assert json.loads(server.call("health"))["status"] == "healthy"
 
 

@@ -90,7 +90,11 @@ Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, cons
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
                                          target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
-  if (temp->fd() == -ENOENT) return fail(ErrorCode::not_found, paths_.host_path(path.parent()), ENOENT);
+  if (temp->fd() == -ENOENT) {
+    Error error = paths_.lookup_error(-ENOENT, path);  // reports a removed root
+    if (error.code == ErrorCode::not_found) error.message = paths_.host_path(path.parent());
+    return std::unexpected(std::move(error));
+  }
   int result = std::min(temp->fd(), 0);
   if (result == 0 && target.exists) result = copy_metadata(files_, target, temp->fd());
   if (result == 0) return temp;

@@ -120,6 +120,7 @@ FlaggedResult<void> LocalFileSystem::create(const Context& ctx, PathView path) {
                             return files_.openat(entry->dir_fd, entry->name.c_str(),
                                                  O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
                           }));
+    if (created.get() == -ENOENT) return std::unexpected(paths_.lookup_error(-ENOENT, path));
     if (!created) return fail_errno(created.get(), path);
     if (auto synced = sync_change(path, created.get()); !synced) return synced;
     return sync_parent(path, entry->dir_fd);
@@ -150,7 +151,9 @@ FlaggedResult<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, ui
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
-    if (const int created = make_directory(*entry, mode); created < 0) return fail_errno(created, path);
+    const int created = make_directory(*entry, mode);
+    if (created == -ENOENT) return std::unexpected(paths_.lookup_error(created, path));
+    if (created < 0) return fail_errno(created, path);
     return sync_parent(path, entry->dir_fd);
   });
 }

@@ -13,6 +13,8 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
+// Between two attempts with a log, the cause of the last failure probably still applies.
+constexpr int64_t kKeepCauseNs = 600 * kNsPerSec;
 
 // All nodes compute the same number, so they can use each other's entries in a shared provider.
 uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) { return hash64(log_id, record_epoch) | 1; }
@@ -23,31 +25,50 @@ Result<void> test_append(InvalidationLog& log, Deadline deadline) {
   return drop_value(log.exchange(0, &mark, deadline));
 }
 
+std::string describe_redis_error(const Error& error) {
+  const char* const advice = error.code == ErrorCode::not_found
+                                 ? "If that server has restarted or was flushed, caching resumes by itself. Otherwise "
+                                   "give all hosts the same cache.coordination.redis"
+                                 : "Check the server of cache.coordination.redis";
+  return fmt::format("{}. {}", error.message, advice);
+}
+
 }  // namespace
 
 LogOpener::LogOpener(const RecordLogOptions& options)
     : options_(options), host_id_(host_id(options.tree.ring_directory)) {}
 
 Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline) {
-  if (record.log == LogKind::none) {
-    return without_log(record.epoch, /*may_write=*/true,
-                       "the writers of this backend share no working log, and will try again. Give all hosts the same "
-                       "cache.coordination.redis and backend settings, and check that they reach that Redis");
-  }
-  const auto unusable = [&](const char* reason) { return without_log(record.epoch, /*may_write=*/false, reason); };
+  if (record.log == LogKind::none) return without_log(record.epoch, /*may_write=*/true, describe_missing_log());
+  if (options_.clock->monotonic_ns() - last_cause_ns_ > kKeepCauseNs) last_cause_.clear();
   if (record.tree_hash != options_.tree.tree_hash) {
-    return unusable(
-        "another process uses this backend with other settings, such as another spelling of the endpoint. Give all "
-        "processes the same settings");
+    return unusable(record,
+                    "another process uses this backend with other settings, such as another spelling of the endpoint. "
+                    "Give all processes the same settings");
   }
   if (record.log == LogKind::host) {
     if (record.log_id == host_id_) return open_ring(record.epoch, need, failed, deadline);
-    return unusable(
-        "another host or container has used this backend without Redis. Set cache.coordination.redis on all hosts. If "
-        "that host has stopped or restarted, caching resumes after the next write at the latest");
+    return unusable(record, fmt::format("another host or container has used this backend without Redis. If it has "
+                                        "stopped or restarted, caching resumes by itself. Otherwise {}",
+                                        options_.open_redis ? "give it the cache.coordination.redis of this host"
+                                                            : "set cache.coordination.redis on all hosts"));
   }
   if (options_.open_redis) return open_redis(record, need, failed, deadline);
-  return unusable("other processes coordinate this backend through Redis. Set cache.coordination.redis to that server");
+  return unusable(record,
+                  "other processes coordinate this backend through Redis. Set cache.coordination.redis to that server");
+}
+
+LogGrant LogOpener::unusable(const EpochRecord& record, std::string cause) {
+  last_cause_ = cause;
+  last_cause_ns_ = options_.clock->monotonic_ns();
+  return without_log(record.epoch, /*may_write=*/false, std::move(cause));
+}
+
+std::string LogOpener::describe_missing_log() const {
+  constexpr std::string_view kState = "the writers of this backend share no working log, and will try again";
+  if (own_log_error_) return fmt::format("{}. Last cause: {}", kState, describe_redis_error(*own_log_error_));
+  if (!last_cause_.empty()) return fmt::format("{}. Last cause: {}", kState, last_cause_);
+  return fmt::format("{}. Another process gave up the previous one, and has logged the cause", kState);
 }
 
 Result<LogGrant> LogOpener::open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline) {
@@ -76,12 +97,9 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
     redis_.retry_at_ns = options_.clock->monotonic_ns() + kReopenRedisNs;
   }
   if (redis_.error) {
-    const char* const advice = redis_.error->code == ErrorCode::not_found
-                                   ? "Give all hosts the same cache.coordination.redis. If that server has restarted, "
-                                     "caching resumes after the next write at the latest"
-                                   : "Check the server of cache.coordination.redis";
-    return without_log(record.epoch, /*may_write=*/false, fmt::format("{}. {}", redis_.error->message, advice));
+    return unusable(record, describe_redis_error(*redis_.error));
   }
+  own_log_error_.reset();
   redis_.was_used = true;
   return LogGrant{.epoch = epoch,
                   .mode = CoordinationMode::redis,
@@ -118,7 +136,9 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
     return true;
   }
   const Result<std::shared_ptr<InvalidationLog>> log = options_.open_redis("", deadline);
-  if (!log || !test_append(**log, deadline)) return false;
+  const Result<void> tested = log ? test_append(**log, deadline) : std::unexpected(log.error());
+  own_log_error_ = tested ? std::nullopt : std::optional(tested.error());
+  if (!tested) return false;
   record.log = LogKind::redis;
   record.log_id = (*log)->id();
   record.read_lease_ms = static_cast<uint32_t>(options_.read_lease_ms);

@@ -26,8 +26,8 @@ class LogOpener {
   // Returns a grant for the mode `revalidate`, and leaves the ring.
   LogGrant without_log(uint64_t record_epoch, bool may_write, std::string reason);
 
-  // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and changes
-  // nothing, if that log does not work.
+  // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and leaves
+  // `record` unchanged, if that log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
   // The next three make no request. They rely on what the last open() of `record` found.
   // True if this node has used the log, and its Redis no longer has it.
@@ -49,6 +49,10 @@ class LogOpener {
   };
 
   Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
+  // Returns a grant for a record whose log this node cannot use, and remembers `cause`.
+  LogGrant unusable(const EpochRecord& record, std::string cause);
+  // The reason for a record that names no log. The record has no cause, so it gives the last one that this node saw.
+  std::string describe_missing_log() const;
   // Opens redis_.log if necessary, and tests that it accepts an entry.
   Result<void> test_redis(Deadline deadline);
   // Leaves the ring, and returns the presence locks with the tag 0 (see make_presence()).
@@ -60,6 +64,9 @@ class LogOpener {
   uint64_t ring_epoch_ = 0;                 // of the last grant of ring_source_
   std::shared_ptr<Presence> presence_;      // for all other grants
   NamedRedisLog redis_;
+  std::optional<Error> own_log_error_;  // of name_own_log(), until Redis works again
+  std::string last_cause_;              // of unusable()
+  int64_t last_cause_ns_ = 0;
 };
 
 }  // namespace ragfs
