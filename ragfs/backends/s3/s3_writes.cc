@@ -60,7 +60,9 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
 PutOptions S3FileSystem::put_options(PathView path) const {
   // If the store lacks conditions, an ordinary file is written unconditionally, and lock() orders only the writers in
   // this process. A lock file must exclude other processes too, so its conditional write fails on such a store.
-  PutOptions options{.may_drop_condition = !is_lock_file_name(path.name())};
+  // A lock file is never cached, so its modification time is not needed.
+  const bool is_lock = is_lock_file_name(path.name());
+  PutOptions options{.may_drop_condition = !is_lock, .confirm = !is_lock};
   if (!bucket_.config().detect_content_type) return options;
   for (const ContentType& entry : kContentTypes) {
     if (path.name().ends_with(entry.extension)) options.content_type = entry.type;
@@ -274,7 +276,7 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
     if (bucket_.config().markers == MarkerMode::none) return {};
     const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
-    return drop_value(bucket_.put(call, *codec_.directory_key(path), body));
+    return drop_value(bucket_.put(call, *codec_.directory_key(path), body, {.confirm = false}));
   });
 }
 
