@@ -53,9 +53,14 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
     return LockRequest{normalized, tree, lease_lock_path(normalized, tree)};
   // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
-  if (location.mount.file_system != nullptr) {
-    const auto info = location.mount.file_system->stat(Context(), location.in_mount());
-    is_dir = info ? info->is_dir() : tree;
+  if (FileSystem* const fs = location.mount.file_system.get()) {
+    if (!tree && fs->traits().implicit_directories && fs->traits().recursive_listing) {
+      // The name alone is not worth a request to an object store, so an unknown path counts as a file.
+      const std::optional<FileInfo> cached = fs->try_stat(Context(), location.in_mount());
+      is_dir = cached && cached->is_dir();
+    } else if (const auto info = fs->stat(Context(), location.in_mount())) {
+      is_dir = info->is_dir();
+    }
   }
   if (to_acquire) {
     if (auto created = make_lock_dir(normalized, location, is_dir); !created)

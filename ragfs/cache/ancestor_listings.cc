@@ -29,13 +29,15 @@ PathView child_toward(PathView dir, PathView path) {
 
 }  // namespace
 
-AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints)
+AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+                                   KnownDirectories& directories)
     : mount_(mount),
       reader_(reader),
       fills_(fills),
       hints_(hints),
+      directories_(directories),
       traits_(mount.backend().traits()),
-      is_remote_(traits_.recursive_listing || traits_.late_apply_bound_ms > 0) {}
+      is_remote_(ragfs::is_remote(traits_)) {}
 
 // --- Cached listings ---
 
@@ -66,6 +68,8 @@ std::optional<CacheHit> AncestorListings::usable(std::optional<CacheHit> listing
 
 template <typename Find>
 AncestorListings::Search AncestorListings::search(PathView path, const Find& find_listing) const {
+  if (std::optional<FileInfo> known = directories_.find(path))
+    return {CachedStat(std::in_place, *std::move(known)), path};
   PathView child = path;
   for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
     const PathView dir = child.parent();
@@ -77,6 +81,9 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
     CachedStat answer = judge(path, child, view->find(child.name()));
     if (says_absent(answer) && !mount_.trusts_absence(path, listing->envelope.info.filled_at_ns)) {
       return {std::nullopt, dir};
+    }
+    if (answer && *answer && (*answer)->is_dir()) {
+      directories_.add(path, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
     // If the parent's listing cannot answer, no other one can.
     return {std::move(answer), child == path ? path : path.parent()};
@@ -133,7 +140,10 @@ CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) 
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
   }
-  return remember(target, fetch_upward(ctx, path, dir));
+  CachedStat answer = fetch_upward(ctx, path, dir);
+  // Only the stored listing has the stamp that KnownDirectories needs.
+  if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
+  return remember(target, std::move(answer));
 }
 
 CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {

@@ -7,6 +7,7 @@
 //   has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
 // - A directory that is too large or cannot be cached is left alone for many misses. Backends stop listing it early.
+// Each search starts in KnownDirectories, and adds a directory that it finds in a listing.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -14,6 +15,7 @@
 
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/known_directories.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/path_hints.h"
 
@@ -25,7 +27,8 @@ using CachedStat = std::optional<Result<FileInfo>>;
 // All methods require that the mount serves the path and that the call does not bypass the cache.
 class AncestorListings {
  public:
-  AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints);
+  AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+                   KnownDirectories& directories);
 
   // These two use only listings in this process's memory, and never block.
   CachedStat try_stat(PathView path) const;
@@ -69,6 +72,7 @@ class AncestorListings {
   CacheReader& reader_;
   FillCoordinator& fills_;
   PathHints& hints_;  // a History by absence_id(), and the misses until a directory's next fetch by its complement
+  KnownDirectories& directories_;
   const FileSystemTraits& traits_;
   const bool is_remote_;
 };

@@ -12,7 +12,8 @@ namespace {
 std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& domain) {
   PrefetchExecutor* const executor = domain.prefetch_executor();
   if (executor == nullptr || !mount.is_cacheable()) return nullptr;
-  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(), *executor);
+  if (!ReadAhead::predicts(mount, executor->config()) && !domain.config().warm_on_start) return nullptr;
+  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(), domain.path_hints(), *executor);
 }
 
 }  // namespace
@@ -22,16 +23,29 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
     : backend_(std::make_shared<ExceptionBarrier>(std::move(backend), config.slow_calls)),
       domain_(std::move(domain)),
       mount_(*backend_, config, domain_->backends(), domain_->clock(), domain_->config().hot_keys),
+      directories_(mount_, domain_->clock(), config.has_markers),
       read_ahead_(make_read_ahead(mount_, *domain_)),
-      writes_(mount_, *domain_, read_ahead_.get()),
+      writes_(mount_, *domain_, directories_, read_ahead_.get()),
       verifier_(mount_, domain_->reader(), writes_, config.verify_one_in),
-      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), verifier_, read_ahead_.get()),
+      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_,
+             read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
-      walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier()),
-      warmer_(mount_, domain_->reader(), domain_->fills(), reads_, domain_->read_executor()),
+      walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier(), read_ahead_.get()),
+      warmer_(mount_, domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {}
 
 CachedFileSystem::~CachedFileSystem() = default;
+
+FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  // An object store rejects any other mode, even if the directory exists.
+  const bool may_skip = directories_.is_enabled() && mode == kDefaultDirMode && !ctx.bypass_cache;
+  if (may_skip && reads_.is_known_remote_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
+  FlaggedResult<void> made = writes_.mkdir(ctx, path, mode);
+  // The error does not say whether the path is a directory. The stat finds out, for the next call.
+  const bool exists = !made && made.error().code == ErrorCode::already_exists;
+  if (may_skip && exists && mount_.serves(path)) (void)reads_.stat(ctx, path);
+  return made;
+}
 
 std::vector<Result<WriteResult>> CachedFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   if (const auto distinct = check_distinct(items); !distinct) {

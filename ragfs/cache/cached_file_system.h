@@ -76,9 +76,7 @@ class CachedFileSystem final : public FileSystem {
   }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return writes_.create(ctx, path); }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return writes_.mkdir(ctx, path, mode);
-  }
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     if (!traits().implicit_directories && reads_.is_known_remote_directory(ctx, path.parent())) return {};
     return writes_.ensure_parent_dirs(ctx, path, mode);
@@ -148,6 +146,9 @@ class CachedFileSystem final : public FileSystem {
   }
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }
+  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only, WarmReport& report) {
+    return warmer_.warm_subtree(ctx, path, after, counts_only, report);
+  }
 
   // Loads the hot keys (the most frequently read entries) on the prefetch threads. No effect if prefetching is off.
   void warm_in_background();
@@ -163,6 +164,7 @@ class CachedFileSystem final : public FileSystem {
   const std::shared_ptr<FileSystem> backend_;
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;
+  KnownDirectories directories_;
   std::unique_ptr<ReadAhead> read_ahead_;  // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;

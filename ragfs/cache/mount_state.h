@@ -30,12 +30,16 @@ struct CachedMountConfig {
   bool cached_walks = true;    // tree and glob use cached listings instead of the backend's implementation
   bool cached_grep = false;    // grep reads files through the cache and fills it
   uint32_t verify_one_in = 0;  // compare one in this many file hits with the backend; 0 = none
+  bool has_markers = false;    // mkdir() in an object store writes a key; otherwise it may create nothing
   CachePolicyConfig policy;
   SlowCalls slow_calls;  // of the backend; paths are relative to the mount
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
 };
+
+// True for S3 and database servers, where each call is a network round trip.
+inline bool is_remote(const FileSystemTraits& traits) { return traits.recursive_listing || traits.late_apply_bound_ms > 0; }
 
 class MountState {
  public:
@@ -69,6 +73,8 @@ class MountState {
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
     return !has_short_absence(path) || !clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
   }
+  // The shorter of `revalidate_ms` and the TTL; INT64_MAX = no limit.
+  int64_t max_age_ns() const { return max_age_ns_; }
   // Older reads of `path` are not joined; INT64_MAX = no limit.
   int64_t max_flight_age_ns(PathView path) const {
     return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;

@@ -278,8 +278,13 @@ Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
 
 Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   mount_.counters().add(CacheCounter::stat_miss);
-  CachedStat listed = may_answer_stat(ctx, path) ? ancestors_.fetch(ctx, MountPath(mount_, path)) : std::nullopt;
-  return listed ? *std::move(listed) : mount_.backend().stat(ctx, path);
+  if (!may_answer_stat(ctx, path)) return mount_.backend().stat(ctx, path);
+  const MountPath target(mount_, path);
+  if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
+  const ReadStart start = fills_.begin_fill(target.at, ctx.deadline);
+  Result<FileInfo> info = mount_.backend().stat(ctx, path);
+  if (info && info->is_dir() && !info->aliased) directories_.add(path, start.stamp, start.time_ns);
+  return info;
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {

@@ -22,12 +22,13 @@ class Verifier;
 class ReadPath {
  public:
   // `read_ahead` may be nullptr.
-  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints, Verifier& verifier,
-           ReadAhead* read_ahead)
+  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+           KnownDirectories& directories, Verifier& verifier, ReadAhead* read_ahead)
       : mount_(mount),
         reader_(reader),
         fills_(fills),
-        ancestors_(mount, reader, fills, hints),
+        directories_(directories),
+        ancestors_(mount, reader, fills, hints, directories),
         verifier_(verifier),
         read_ahead_(read_ahead) {}
 
@@ -106,6 +107,7 @@ class ReadPath {
   MountState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
+  KnownDirectories& directories_;
   AncestorListings ancestors_;
   Verifier& verifier_;
   ReadAhead* const read_ahead_;

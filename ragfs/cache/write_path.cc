@@ -69,7 +69,11 @@ class WritePath::Write {
   template <typename Call, typename R = std::invoke_result_t<const Call&>>
   R run(std::span<const Change> changes, const Call& call_backend) {
     // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
-    if (const Result<void> begun = begin(changes); !begun) return fail_all<R>(changes.size(), begun.error());
+    constexpr bool kWritesFiles = std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>;
+    const bool is_witness = writes_.directories_.is_enabled() && (kWritesFiles || changes.front().is_mkdir);
+    if (const Result<void> begun = begin(changes, is_witness); !begun) {
+      return fail_all<R>(changes.size(), begun.error());
+    }
 
     // Step 2: change the backend.
     const int64_t began_ns = writes_.domain_.clock().now_ns();
@@ -80,7 +84,7 @@ class WritePath::Write {
     const bool aliased = flags_of(result).aliased;
     const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
     std::vector<NewValue> values;
-    if constexpr (std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>) {
+    if constexpr (kWritesFiles) {
       // Aliased files are never cached. After an unknown outcome, the file's content is uncertain. After the mount's
       // root has moved, its cache keys are wrong.
       if (!aliased && !late && !whole_backend_) values = collect_values(changes, results, began_ns);
@@ -95,6 +99,9 @@ class WritePath::Write {
     mutation_->commit({.succeeded = succeeded, .may_land_late = late});
 
     // Step 4: store the new contents and delete the other entries.
+    for (size_t i = 0; i < results.size(); ++i) {
+      if (is_witness && results[i].has_value() && !aliased && !late) add_witness(changes[i], began_ns);
+    }
     if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
       for (auto& one : results) {
         if (one.has_value()) one = std::unexpected(published.error());
@@ -121,7 +128,7 @@ class WritePath::Write {
     return mutation_->lock(deadline);
   }
 
-  Result<void> begin(std::span<const Change> changes) {
+  Result<void> begin(std::span<const Change> changes, bool is_witness) {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
     if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
     // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
@@ -131,7 +138,15 @@ class WritePath::Write {
       if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
-    return mutation_->begin(has_content, deadline);
+    return mutation_->begin(has_content || is_witness, deadline);
+  }
+
+  // Tells KnownDirectories that the changed path exists.
+  void add_witness(const Change& change, int64_t began_ns) {
+    const std::optional<Stamp> commit = mutation_->undisturbed_commit();
+    if (!commit) return;
+    if (change.is_mkdir) return writes_.directories_.on_mkdir(change.target->path, *commit, began_ns);
+    writes_.directories_.on_written(change.target->path, *commit);
   }
 
   void discover_real_location(PathView path) {
@@ -199,7 +214,9 @@ FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint6
 
 FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.mkdir(ctx, path, mode); });
+  const Change change{.target = &target, .is_mkdir = true};
+  Write write(*this, ctx, plan_path(target));
+  return write.run(std::span(&change, 1), [&] { return backend_.mkdir(ctx, path, mode); });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {

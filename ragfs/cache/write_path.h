@@ -13,6 +13,7 @@
 
 #include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/coherence/mutation.h"
+#include "ragfs/cache/known_directories.h"
 #include "ragfs/cache/mount_state.h"
 
 namespace ragfs {
@@ -22,8 +23,8 @@ class ReadAhead;
 class WritePath {
  public:
   // `read_ahead` may be nullptr.
-  WritePath(MountState& mount, CoherenceDomain& domain, ReadAhead* read_ahead)
-      : mount_(mount), backend_(mount.backend()), domain_(domain), read_ahead_(read_ahead) {}
+  WritePath(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, ReadAhead* read_ahead)
+      : mount_(mount), backend_(mount.backend()), domain_(domain), directories_(directories), read_ahead_(read_ahead) {}
 
   // As in FileSystem, with the additional errors of Mutation.
   FlaggedResult<void> create(const Context& ctx, PathView path);
@@ -60,6 +61,7 @@ class WritePath {
   struct Change {
     const MountPath* target;
     std::optional<std::string_view> content = {};  // of a whole-file write
+    bool is_mkdir = false;
   };
   class Write;
 
@@ -85,6 +87,7 @@ class WritePath {
   MountState& mount_;
   FileSystem& backend_;
   CoherenceDomain& domain_;
+  KnownDirectories& directories_;
   ReadAhead* const read_ahead_;
 };
 

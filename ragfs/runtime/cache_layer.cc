@@ -6,6 +6,7 @@
 #include <initializer_list>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -205,6 +206,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount, const Path&
   config.cached_walks = mount.config->cached_walks;
   config.cached_grep = mount.config->cached_grep.value_or(traits.recursive_listing);
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
+  config.has_markers = mount.config->s3.directory_marker_mode != "none";
   config.policy = policy_config(config_.cache);
   for (const std::string& prefix : mount.config->bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
@@ -441,6 +443,29 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
     return mount.file_system->cache().warm(ctx, relative, report);
   });
   if (!done) return std::unexpected(std::move(done.error()));
+  return report;
+}
+
+// A token consists of the paths of a mount and of a file within it, in hexadecimal and separated by a hyphen.
+Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token,
+                                            bool counts_only) {
+  WarmReport report;
+  Result<void> found = fail_at(ErrorCode::not_found, path);
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
+    const std::string prefix = to_hex(mount.path.text()) + "-";
+    if (!report.next.empty() || (!token.empty() && !token.starts_with(prefix))) return {};
+    const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
+    if (!PathView::is_normal(after)) return {};
+    token = {};
+    auto warmed = mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), counts_only, report);
+    if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
+    found = {};
+    if (!report.next.empty()) report.next = prefix + to_hex(report.next);
+    return warmed;
+  });
+  if (!done) return std::unexpected(std::move(done.error()));
+  if (!token.empty()) return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
+  if (!found) return std::unexpected(std::move(found.error()));
   return report;
 }
 

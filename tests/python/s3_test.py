@@ -85,6 +85,20 @@ def test_directories_outlast_their_files_as_in_upstream(upstream_module, minio, 
     assert directories("cached", config=EMBEDDED) == expected
 
 
+def test_locks_and_directory_checks_send_few_requests_after_a_write(minio):
+    def requests(prefix: str, locks: str, **settings) -> dict:
+        parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": prefix,
+                      "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True, **settings}
+        return json.loads(run_python(HERE / "s3_write_requests.py", json.dumps(parameters), locks, config=EMBEDDED))
+
+    sent = {step: methods for step, methods in requests("memory", "memory").items() if methods}
+    assert sent == {"write": ["PUT", "HEAD"], "mkdir creates": True}
+    assert requests("unmarked", "memory", directory_marker_mode="none")["mkdir creates"] == "AGFSNotFoundError"
+    # The GETs search for other locks, and check the token before its removal.
+    assert [method for method in requests("files", "filesystem")["write"] if method != "GET"] == [
+        "PUT", "PUT", "HEAD", "DELETE"]
+
+
 def test_markers_with_bytes_and_files_beside_directories(moto):
     """Covers key layouts that are possible only on servers that do not store objects as files."""
     for key, data in (("both", b"bytes"), ("both/below.md", b"below"), ("marked", b""), ("marked/below.md", b"x"),

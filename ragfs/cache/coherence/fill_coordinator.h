@@ -90,6 +90,9 @@ class FillCoordinator {
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
   const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }
 
+  // Step 1 of a fill.
+  ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
+
  private:
   struct ReleaseDirectRead {
     void operator()(FillCoordinator* coordinator) const;
@@ -98,8 +101,6 @@ class FillCoordinator {
   template <typename T>
   struct FlightTicket;
 
-  // Step 1.
-  ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
   // Steps 1 and 2, up to the backend read. A follower waits here, and its ticket holds the leader's result. Otherwise
   // the ticket permits a read, as a leader or directly, or holds a timeout.
   template <typename T>

@@ -47,6 +47,11 @@ class Mutation {
   void discover(PathView directory);
   // Invalidates the affected objects. Required even if the backend call failed, because it may have changed something.
   void commit(Outcome outcome);
+  // After commit(): its stamp, if begin() had `stores_values` and no other mutation of the affected files or of an
+  // enclosing subtree can have followed the backend call.
+  std::optional<Stamp> undisturbed_commit() const {
+    return committed_ && committed_->may_store ? std::optional(committed_->stamp) : std::nullopt;
+  }
   // Stores `values`, the new contents of written files, unless another mutation may have replaced them. Deletes the
   // other affected entries. Errors: cache_not_updated, if the commit failed or, in strict mode, the provider did.
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);

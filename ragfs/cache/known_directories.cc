@@ -1,0 +1,66 @@
+#include "ragfs/cache/known_directories.h"
+
+#include "ragfs/base/hash.h"
+
+namespace ragfs {
+namespace {
+
+// The directories of such a backend have constant attributes.
+bool is_object_store(const FileSystemTraits& traits) {
+  return traits.implicit_directories && traits.recursive_listing && !traits.directory_times && !traits.symlinks;
+}
+
+}  // namespace
+
+KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers)
+    : mount_(mount),
+      clock_(clock),
+      is_object_store_(is_object_store(mount.backend().traits())),
+      has_markers_(has_markers) {}
+
+KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
+
+bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
+  const MountPath directory(mount_, path);
+  return directory.at.is_current() && directory.at.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
+         MountPath(mount_, entry.witness).at.check_path(entry.witness_stamp) == Freshness::valid &&
+         !clock_.has_age(entry.time_ns, mount_.max_age_ns()) && !mount_.root_moved();
+}
+
+std::optional<FileInfo> KnownDirectories::find(PathView path) {
+  if (!is_enabled()) return std::nullopt;
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(path.text());
+  if (found == shard.entries.end() || !is_valid(path, found->second)) return std::nullopt;
+  return FileInfo{.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
+}
+
+void KnownDirectories::add(PathView path, Stamp stamp, int64_t time_ns) {
+  if (!is_object_store_ || stamp.epoch == 0 || path.is_root() || !mount_.serves(path)) return;
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
+  shard.entries.insert_or_assign(std::string(path.text()), Entry{stamp, time_ns, Path(path), stamp});
+}
+
+// An ancestor without an entry gets none, because the store may also have a file of that name.
+void KnownDirectories::on_written(PathView path, Stamp commit) {
+  if (!is_object_store_ || path.is_root() || !mount_.serves(path)) return;
+  for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
+    Shard& shard = shard_of(dir);
+    const MutexLock lock(shard.mutex);
+    const auto found = shard.entries.find(dir.text());
+    if (found == shard.entries.end()) continue;
+    found->second.witness = Path(path);
+    found->second.witness_stamp = commit;
+  }
+}
+
+void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
+  if (!has_markers_) return;
+  add(path, commit, began_ns);
+  on_written(path, commit);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,65 @@
+// KnownDirectories: remembers that directories of an object store exist, while files in and beside them change.
+//
+// In such a store, every mutation invalidates the listings of all its ancestors, so a writer cannot use them. An entry
+// of this table instead consists of two facts, each with a stamp that is validated against the invalidation log:
+// - The path is a directory. This ends with a mutation of that path or of an enclosing subtree.
+// - A "witness" at or below the path exists, so the directory has not disappeared with its last key. This ends with a
+//   mutation of the witness, of anything below it, or of an enclosing subtree.
+// The first witness is the directory itself. Each file or directory that this process creates below it becomes the
+// next one. That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
+// Bounds: 8,192 entries; a full shard is cleared.
+// Thread-safety: all methods may be called from any thread. None of them waits for I/O.
+#pragma once
+
+#include <array>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+// Paths are relative to the mount. For other backends, the table stays empty.
+class KnownDirectories {
+ public:
+  // `has_markers`: as in CachedMountConfig.
+  KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers);
+
+  bool is_enabled() const { return is_object_store_ && mount_.uses_cache(); }
+  // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
+  std::optional<FileInfo> find(PathView path);
+
+  // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
+  void add(PathView path, Stamp stamp, int64_t time_ns);
+  // These two follow a successful mutation. `commit` must come from Mutation::undisturbed_commit().
+  void on_written(PathView path, Stamp commit);
+  void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
+
+ private:
+  struct Entry {
+    Stamp stamp;
+    int64_t time_ns;
+    Path witness;
+    Stamp witness_stamp;
+  };
+  struct Shard {
+    Mutex mutex;
+    std::map<std::string, Entry, std::less<>> entries RAGFS_GUARDED_BY(mutex);
+  };
+  static constexpr size_t kShards = 16;
+  static constexpr size_t kMaxEntriesPerShard = 512;
+
+  Shard& shard_of(PathView path);
+  bool is_valid(PathView path, const Entry& entry) const;
+
+  const MountState& mount_;
+  const DomainClock& clock_;
+  const bool is_object_store_;
+  const bool has_markers_;
+  std::array<Shard, kShards> shards_;
+};
+
+}  // namespace ragfs
