@@ -15,11 +15,11 @@ constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the
 // Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
 // without being tried. Otherwise an unresponsive backend would cost one timeout per item.
 template <typename T, typename Load>
-void load_all(ReadExecutor& executor, const std::vector<size_t>& indices, std::vector<Result<T>>& results,
-              const Load& load) {
+void load_all(ReadExecutor& executor, const MountState& mount, const std::vector<size_t>& indices,
+              std::vector<Result<T>>& results, const Load& load) {
   constexpr int kMaxTimeouts = 4;
   std::atomic<int> timeouts{0};
-  executor.for_each(indices.size(), [&](size_t n) {
+  executor.for_each_read(mount, indices.size(), [&](size_t n) {
     Result<T>& result = results[indices[n]];
     if (timeouts >= kMaxTimeouts) {
       result = fail(ErrorCode::timeout, "not read, because other reads of the same batch timed out");
@@ -95,7 +95,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       for_backend.push_back(i);
     }
   }
-  load_all(executor_, for_backend, results, [&](size_t i) {
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (slots[i] == kNoSlot) {
       results[i] = reads_.read(ctx, paths[i], 0, 0);
       return;
@@ -154,7 +154,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
     // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
     if (lookups.needs_revalidation(files[i]) || !serve(i, lookups.hit(files[i]))) for_backend.push_back(i);
   }
-  load_all(executor_, for_backend, results, [&](size_t i) {
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (files[i] != kNoSlot && lookups.needs_revalidation(files[i])) {
       const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
       if (serve(i, file ? &*file : nullptr)) return;
@@ -200,7 +200,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
       for_backend.push_back(i);
     }
   }
-  load_all(executor_, for_backend, results, [&](size_t i) {
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
       results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, MountPath(mount_, paths[i]))) {

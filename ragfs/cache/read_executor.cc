@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/cache/mount_state.h"
 
 namespace ragfs {
 
@@ -22,7 +23,7 @@ ReadExecutor::~ReadExecutor() {
 
 void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t workers) {
   for (size_t i = 0; i < workers && tickets_.size() < kMaxTickets; ++i) tickets_.push_back(batch);
-  for (size_t ready = idle_; ready < tickets_.size() && threads_.size() + 1 < width_; ++ready) {
+  for (size_t ready = idle_; ready < tickets_.size() && threads_.size() < std::max(workers, width_ - 1); ++ready) {
     try {
       threads_.emplace_back([this] { run(); });
     } catch (const std::system_error&) {
@@ -32,8 +33,18 @@ void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t w
   work_available_.notify_all();
 }
 
-void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& work) {
-  if (count <= 1 || width_ <= 1) {
+// A database has a fixed pool of connections, so more threads would only wait for it.
+void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
+  if (count <= width_ || !mount.backend().traits().recursive_listing) return for_each(count, work);
+  // Keeps enough reads in flight to complete one per interval. A low quantile excludes the queueing that they cause.
+  constexpr uint64_t kIntervalNs = 250'000;
+  LatencySnapshot latency = mount.read_latency().snapshot();
+  if (latency.count == 0) latency = mount.list_latency().snapshot();
+  for_each(count, work, std::clamp<size_t>(latency.quantile_ns(0.1) / kIntervalNs, width_, width_ * kMaxWidening));
+}
+
+void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& work, size_t width) {
+  if (count <= 1 || width <= 1) {
     for (size_t i = 0; i < count; ++i) work(i);
     return;
   }
@@ -43,7 +54,7 @@ void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& wor
   batch->caller = InterruptScope::current();
   {
     MutexLock lock(mutex_);
-    request_workers(batch, std::min(width_, count) - 1);
+    request_workers(batch, std::min(width, count) - 1);
   }
   batch->run_items();
   MutexLock lock(mutex_);

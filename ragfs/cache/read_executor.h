@@ -2,7 +2,7 @@
 //
 // The calling thread takes part and runs every item that no worker has started, so it never waits for queued work.
 // Threads are started on demand. Work that outlives its call belongs on the PrefetchExecutor.
-// Bounds: width - 1 threads and kMaxTickets queued requests for a worker.
+// Bounds: kMaxWidening * width - 1 threads and kMaxTickets queued requests for a worker.
 // Thread-safety: all methods may be called from any thread. No lock is held while an item runs.
 #pragma once
 
@@ -19,9 +19,11 @@
 
 namespace ragfs {
 
+class MountState;
+
 class ReadExecutor {
  public:
-  // `width`: the maximum number of concurrent items of one batch, including the caller's; at least 1.
+  // `width`: the usual number of concurrent items of one batch, including the caller's; at least 1.
   explicit ReadExecutor(size_t width) : width_(width) {}
   // Joins the threads. No batch may be running.
   ~ReadExecutor();
@@ -29,9 +31,12 @@ class ReadExecutor {
   ReadExecutor& operator=(const ReadExecutor&) = delete;
 
   // Calls work(0) to work(count - 1) in any order and waits for all of them. `work` must not throw.
-  void for_each(size_t count, const std::function<void(size_t)>& work);
+  void for_each(size_t count, const std::function<void(size_t)>& work) { for_each(count, work, width_); }
+  // The same for reads from `mount`. The higher the latency of an object store, the more reads run at once.
+  void for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work);
 
  private:
+  static constexpr size_t kMaxWidening = 3;  // leaves a quarter of an S3 mount's 64 sessions to other calls
   static constexpr size_t kMaxTickets = 1024;
   struct Batch {
     const std::function<void(size_t)>* work = nullptr;
@@ -44,6 +49,7 @@ class ReadExecutor {
     }
   };
 
+  void for_each(size_t count, const std::function<void(size_t)>& work, size_t width);
   void request_workers(const std::shared_ptr<Batch>& batch, size_t workers) RAGFS_REQUIRES(mutex_);
   // Leaves the batch `done`, unless it is nullptr, and waits for the next one. Returns nullptr at shutdown.
   std::shared_ptr<Batch> next_batch(const std::shared_ptr<Batch>& done);

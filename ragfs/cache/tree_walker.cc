@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/grep_prefetcher.h"
@@ -129,6 +130,17 @@ class TreeWalker::ListingSource {
   }
   // Discards the announced directories, so that those of a finished walk do not affect another walk.
   void forget_upcoming() { groups_.clear(); }
+  // For a walk that needs all listings below `root`, an existing directory. If that of `root` is missing, it does not
+  // take a round trip of its own.
+  void expect_subtree(PathView root) {
+    constexpr size_t kMaxRequests = 2;  // in a larger tree, only some directories are complete
+    if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
+      walker_.mount_.track_read(root, ObjectKind::listing);
+      fetched_.emplace(root.text(), *std::move(cached.front()));
+    } else {
+      fetch_below(root, kMaxRequests);
+    }
+  }
 
  private:
   // Sibling directories that the walk will enter.
@@ -199,18 +211,41 @@ class TreeWalker::ListingSource {
 };
 
 TreeWalker::TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
-                       const CachedMountConfig& config, bool has_memory_tier)
+                       const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead)
     : mount_(mount),
       reads_(reads),
       batches_(batches),
       fills_(fills),
       cached_walks_(config.cached_walks),
       cached_grep_(config.cached_grep),
-      has_memory_tier_(has_memory_tier) {}
+      has_memory_tier_(has_memory_tier),
+      read_ahead_(read_ahead) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   if (!cached_walks_) return mount_.backend().tree(ctx, path, options);
-  return walk_tree(ctx, path, options, ListingSource(*this, ctx).source());
+  ListingSource listings(*this, ctx);
+  const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
+  if (wanted == 0) return walk_tree(ctx, path, options, listings.source());
+  std::vector<Path> directories;
+  const auto note = [&](const TreeEntry& entry) {
+    if (entry.info.is_dir() && directories.size() < wanted) directories.emplace_back(PathView::from_normal(entry.path));
+  };
+  TreeOptions noting = options;
+  if (options.on_entry) {
+    noting.on_entry = [&](TreeEntry&& entry) {
+      note(entry);
+      return options.on_entry(std::move(entry));
+    };
+  }
+  Result<std::vector<TreeEntry>> entries = walk_tree(ctx, path, noting, listings.source());
+  if (!entries) return entries;
+  for (const TreeEntry& entry : *entries) note(entry);
+  read_ahead_->on_tree(std::move(directories));
+  return entries;
+}
+
+Result<void> TreeWalker::walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit) {
+  return ragfs::walk(ctx, root, rules, ListingSource(*this, ctx).source(), visit);
 }
 
 bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
@@ -219,7 +254,20 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
   PinnedTree tree(mount_, reads_, options);
   if (!tree.pin(path)) return false;
   tree.count_hits();
-  tree.emit(sink);
+  const size_t wanted = read_ahead_ != nullptr ? read_ahead_->begin_tree(path) : 0;
+  if (wanted == 0) {
+    tree.emit(sink);
+    return true;
+  }
+  std::vector<Path> directories;
+  tree.emit([&](const TreeNode& node) {
+    if (node.is_dir() && directories.size() < wanted) {
+      if (Result<Path> dir = Path::join(PathView::from_normal(node.dir), node.name))
+        directories.push_back(*std::move(dir));
+    }
+    return sink(node);
+  });
+  read_ahead_->on_tree(std::move(directories));
   return true;
 }
 
@@ -241,7 +289,12 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   bool planned = false;
   GrepSource source;
   source.directories = listings.source();
-  source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
+  source.stat = [&](PathView file) {
+    Result<FileInfo> info = reads_.stat(ctx, file);
+    const bool descends = options.recursive && options.level_limit.value_or(UINT64_MAX) > 1;
+    if (traits.recursive_listing && descends && info && info->is_dir()) listings.expect_subtree(file);
+    return info;
+  };
   source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) {
     return read_for_grep(ctx, file, offset, size);
   };

@@ -10,15 +10,16 @@
 
 #include "ragfs/cache/batch_reader.h"
 #include "ragfs/cache/read_path.h"
+#include "ragfs/fs/walk.h"
 
 namespace ragfs {
 
 class TreeWalker {
  public:
   // `has_memory_tier`: entries can be found in this process's memory, without blocking. grep_without_filling() uses
-  // cached files only if it is true.
+  // cached files only if it is true. `read_ahead` may be nullptr.
   TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
-             const CachedMountConfig& config, bool has_memory_tier);
+             const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead);
 
   // As in FileSystem.
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
@@ -27,6 +28,8 @@ class TreeWalker {
   // `cached`: this mount as a FileSystem, for reading files in batches.
   Result<void> grep(const Context& ctx, FileSystem& cached, PathView path, const GrepOptions& options,
                     const GrepSink& sink);
+  // As ragfs::walk().
+  Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit);
 
  private:
   // Supplies the directory listings of one walk, and fetches them in batches from a remote backend.
@@ -45,6 +48,7 @@ class TreeWalker {
   const bool cached_walks_;  // tree and glob use cached listings; otherwise the backend runs them
   const bool cached_grep_;   // grep reads files through the cache and fills it
   const bool has_memory_tier_;
+  ReadAhead* const read_ahead_;
 };
 
 }  // namespace ragfs

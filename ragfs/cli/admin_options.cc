@@ -15,6 +15,7 @@ namespace {
 struct AdminArguments {
   std::string path = "/";
   size_t limit = 20;
+  std::string subtree;
   std::string account;
   std::string directory;
   double grace_s = 0;
@@ -38,10 +39,12 @@ void add_cache_maintenance_commands(CLI::App& cache, Session& session, const Add
   top->add_option("PATH", values->path, "restrict to this subtree (default: /)");
   top->add_option("-n,--number", values->limit, "maximum number of paths")
       ->check(CLI::Range(int64_t{1}, Admin::kMaxHotKeys));
-  auto* warm = add(cache, "warm", "load the most frequently read paths into the cache",
-                   "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct",
-                   [&session, values] { return run_cache_warm(session, values->path); });
-  warm->add_option("PATH", values->path, "restrict to this subtree (default: /)");
+  auto* warm = add(cache, "warm", "load a subtree, or the most frequently read paths, into the cache",
+                   "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct\n"
+                   "Files that are too large for the cache or excluded from it are skipped. If the subtree is larger\n"
+                   "than the cache, only a part of it stays cached.",
+                   [&session, values] { return run_cache_warm(session, values->subtree); });
+  warm->add_option("PATH", values->subtree, "file or subtree to load (default: the paths of `cache top`)");
   auto* purge = add(cache, "purge", "erase the cached data of one account",
                     "examples:\n"
                     "  ragfs -c ragfs.yaml cache purge --account acct1\n"

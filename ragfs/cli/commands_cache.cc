@@ -5,6 +5,7 @@
 
 #include "ragfs/cli/admin_command.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/progress.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -98,6 +99,41 @@ void print_warm_report(Console& console, const Json& report) {
                            count_in(report, "read"), count_in(report, "not_found"), count_in(report, "failed")));
 }
 
+void print_subtree_report(Console& console, const Json& report) {
+  console.line(fmt::format("{}: {} already cached, {} read ({}), {} not found, {} failed; {} too large or excluded",
+                           format_quantity(count_in(report, "keys"), "file", "files"), count_in(report, "cached"),
+                           count_in(report, "read"), format_bytes(count_in(report, "bytes")),
+                           count_in(report, "not_found"), count_in(report, "failed"), count_in(report, "skipped")));
+}
+
+// Calls cache/warm until its last step, and returns the sums of the counts.
+Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline deadline, Progress& progress) {
+  Json sums = Json::object();
+  while (true) {
+    Result<Json> step = target.call("cache/warm", arguments, deadline);
+    if (!step) return step;
+    for (const auto& [name, value] : step->items()) {
+      if (value.is_number()) sums[name] = sums.value(name, uint64_t{0}) + value.get<uint64_t>();
+    }
+    progress.advance(count_in(*step, "keys"), count_in(*step, "bytes"));
+    if (step->at("next_token") == "") return sums;
+    arguments["token"] = step->at("next_token");
+  }
+}
+
+Result<Json> warm_subtree_of(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
+  Progress loading(console, "loading", 0);
+  if (loading.enabled()) {  // the bar needs the total; the second pass finds the listings in the cache
+    Progress listing(console, "listing", 0);
+    arguments["load"] = "listings";
+    Result<Json> counted = warm_in_steps(target, arguments, deadline, listing);
+    if (!counted) return counted;
+    loading.set_total(count_in(*counted, "keys"));
+  }
+  arguments["load"] = "subtree";
+  return warm_in_steps(target, std::move(arguments), deadline, loading);
+}
+
 // Returns the command `cache NAME`, which calls the operation of that name.
 AdminCommand cache_command(const std::string& name, bool works_offline,
                            std::function<void(Console&, const Json&)> print = print_message) {
@@ -151,6 +187,11 @@ ExitCode run_cache_top(Session& session, const std::string& raw_path, size_t lim
 ExitCode run_cache_warm(Session& session, const std::string& raw_path) {
   AdminCommand command = cache_command("warm", /*works_offline=*/true, print_warm_report);
   command.exit_code = [](const Json& report) { return count_in(report, "failed") == 0 ? ExitCode::ok : ExitCode::io; };
+  if (raw_path.empty()) return run_on_path(session, command, "/");
+  command.print = print_subtree_report;
+  command.call = [&](const AdminTarget& target, const Json& arguments, Deadline deadline) {
+    return warm_subtree_of(session.console(), target, arguments, deadline);
+  };
   return run_on_path(session, command, raw_path);
 }
 

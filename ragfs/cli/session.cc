@@ -83,6 +83,8 @@ Result<Instance*> Session::instance() {
     if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
   }
   for (MountConfig& mount : config->mounts) mount.watch = in_shell_ || is_long_running_;
+  // A single command would exit before it could use a prefetch.
+  if (!in_shell_ && !is_long_running_ && !config->cache.prefetch.enabled) config->cache.prefetch.enabled = false;
   auto opened = Instance::open(*config);
   if (!opened) {
     constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key

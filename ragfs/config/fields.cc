@@ -74,11 +74,14 @@ const Section& negative_fields() {
 
 const Section& prefetch_fields() {
   static const Section spec{
-      "Background reads of objects that are likely to be requested next: the abstracts below a listed directory, the "
-      "files after two sequential reads, the files named in an overview, and the hot keys of a subtree that comes into "
-      "use.",
+      "Background reads of objects that are likely to be requested next: the abstracts below a listed directory or "
+      "tree, the files after two sequential reads, the files named in an overview, and the hot keys of a subtree that "
+      "comes into use.",
       {
-          field("enabled", &PrefetchSection::enabled).help("Enable prefetching."),
+          field("enabled", &PrefetchSection::enabled)
+              .help(
+                  "`true`: all of these reads, on all mounts. `false`: none. Unset: only the abstracts, only on S3 and "
+                  "database servers, and not in a single CLI command."),
           field("concurrency", &PrefetchSection::concurrency)
               .help("Maximum number of concurrent prefetch reads.")
               .range(1, 64),
@@ -87,8 +90,8 @@ const Section& prefetch_fields() {
                     "and counted.")
               .range(1, 65'536),
           field("max_objects", &PrefetchSection::max_objects)
-              .help("Maximum number of objects per task. A listing creates two tasks; any other trigger creates one.")
-              .range(4, 16),
+              .help("Maximum number of objects per task. A listing creates up to two tasks; any other trigger one.")
+              .range(4, 256),
           field("cooldown_ms", &PrefetchSection::cooldown_ms)
               .help("How long a repeated trigger for the same path is ignored.")
               .range(1000, 10'000, "ms"),

@@ -114,7 +114,7 @@ class UnusedKeyRules {
     unused_if(cache.negative.ttl_ms == 0, {"negative.names"}, "without negative.ttl_ms; set that");
     // Config::places holds the keys that the file contains. An explicit `prefetch.enabled: false` gives only a warning.
     const bool switched_off = config_.places.contains(prefix_ + "prefetch.enabled");
-    unused_if(!cache.prefetch.enabled.value_or(false) && !cache.warm_on_start, {"prefetch"},
+    unused_if(!cache.prefetch.enabled.value_or(may_span_hosts()) && !cache.warm_on_start, {"prefetch"},
               "unless prefetch.enabled is true; set that", switched_off ? RuleKind::disabled : RuleKind::if_changed);
     unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";

@@ -9,6 +9,7 @@ GrepPrefetcher::GrepPrefetcher(FileSystem& fs, const Context& ctx, std::vector<S
                                uint64_t max_file_bytes)
     : fs_(fs), ctx_(ctx), files_(std::move(files)), max_file_bytes_(max_file_bytes) {
   for (size_t i = 0; i < files_.size(); ++i) index_by_path_.emplace(files_[i].path.text(), i);
+  if (fs.traits().late_apply_bound_ms > 0) window_files_ *= 3;  // across a network, a window costs more than its files
 }
 
 void GrepPrefetcher::read_window() {

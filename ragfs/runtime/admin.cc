@@ -117,17 +117,31 @@ Result<Json> admin_top(const AdminCall& call) {
   return Json{{"keys", std::move(list)}, {"more", more}};
 }
 
-Result<Json> admin_warm(const AdminCall& call) {
+Result<WarmReport> load_selected(const AdminCall& call) {
   const auto path = call.path();
   if (!path) return std::unexpected(path.error());
-  const auto report = call.instance.warm_cache(call.ctx, *path);
+  const auto load = call.arguments.contains("load") ? call.text("load") : Result<std::string>("hot_keys");
+  if (!load) return std::unexpected(load.error());
+  const auto token = call.arguments.contains("token") ? call.text("token") : Result<std::string>();
+  if (!token) return std::unexpected(token.error());
+  if (*load == "subtree" || *load == "listings") {
+    return call.instance.warm_subtree(call.ctx, *path, *token, /*counts_only=*/*load == "listings");
+  }
+  if (*load != "hot_keys") return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree or listings");
+  if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree or listings");
+  return call.instance.warm_cache(call.ctx, *path);
+}
+
+Result<Json> admin_warm(const AdminCall& call) {
+  const auto report = load_selected(call);
   if (!report) return std::unexpected(report.error());
   // warm_cache() also succeeds while the cache is bypassed, although it then stores nothing.
   if (const CacheReport cache = call.instance.cache_report(); cache.availability != "active" || cache.state == "open") {
     return fail_client_safe(ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
   }
-  return Json{{"keys", report->keys},   {"cached", report->cached},       {"read", report->read},
-              {"bytes", report->bytes}, {"not_found", report->not_found}, {"failed", report->failed}};
+  return Json{{"keys", report->keys},       {"cached", report->cached},       {"read", report->read},
+              {"bytes", report->bytes},     {"not_found", report->not_found}, {"failed", report->failed},
+              {"skipped", report->skipped}, {"next_token", report->next}};
 }
 
 Result<Json> admin_purge(const AdminCall& call) {

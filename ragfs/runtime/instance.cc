@@ -8,6 +8,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/mount_state.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/stats_file_system.h"
@@ -217,6 +218,11 @@ bool Instance::reads_whole(PathView path) const {
   return mount && mount->file_system->traits().reads_whole;
 }
 
+bool Instance::is_remote(PathView path) const {
+  const Result<Mount> mount = table().mount_of(path);
+  return mount && ragfs::is_remote(mount->file_system->traits());
+}
+
 bool Instance::is_mount_root(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
   return path.is_root() || (mount && mount->path.view() == path);
@@ -276,6 +282,11 @@ Result<std::vector<HotKey>> Instance::hot_keys(PathView path, size_t limit) {
 Result<WarmReport> Instance::warm_cache(const Context& ctx, PathView path) {
   if (!has_cache()) return no_cache();
   return cache()->warm(ctx, path);
+}
+
+Result<WarmReport> Instance::warm_subtree(const Context& ctx, PathView path, std::string_view token, bool counts_only) {
+  if (!has_cache()) return no_cache();
+  return cache()->warm_subtree(ctx, path, token, counts_only);
 }
 
 Result<uint64_t> Instance::purge_account(std::string_view account, Deadline deadline) {

@@ -67,6 +67,8 @@ class Instance {
   std::vector<std::string> backend_warnings() const;
   // True if the mount that contains `path` reads the whole file even for a range, as an encrypted mount does.
   bool reads_whole(PathView path) const;
+  // True if `path` is in S3 or in a database server.
+  bool is_remote(PathView path) const;
   // True for "/" and for mount points.
   bool is_mount_root(PathView path) const;
   // True if `path` is in a control backend.
@@ -117,6 +119,10 @@ class Instance {
   Result<std::vector<HotKey>> hot_keys(PathView path, size_t limit);
   // Reads the hot keys that are not cached. Errors: timeout.
   Result<WarmReport> warm_cache(const Context& ctx, PathView path);
+  // One short step of loading all listings and files at and below `path`. `token` is empty at first and then
+  // WarmReport::next. With `counts_only`, files are counted but not read. Errors: those of read_dir();
+  // invalid_argument.
+  Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, bool counts_only);
   // The provider's local disks. CacheProvider documents these three.
   Result<std::vector<ProviderDisk>> disks() const;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);

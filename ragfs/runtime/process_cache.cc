@@ -60,7 +60,8 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.verify_dram = cache.verify_dram == "off"      ? VerifyDram::off
                     : cache.verify_dram == "always" ? VerifyDram::always
                                                     : VerifyDram::sample;
-  out.prefetch.enabled = cache.prefetch.enabled.value_or(false) && wants_cache(cache);
+  out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
+  out.prefetch.remote_abstracts_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
   out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);

@@ -1010,7 +1010,7 @@ paths:
   /api/v1/cache/warm:
     post:
       operationId: warmCache
-      summary: Load the most frequently read entries at and below a path into the cache.
+      summary: Load the most frequently read entries at and below a path, or all of them, into the cache.
       <<: *needs_admin
       x-scan: true
       requestBody:
@@ -1023,6 +1023,13 @@ paths:
               required: [path]
               properties:
                 path: {type: string, minLength: 1}
+                load:
+                  type: string
+                  enum: [hot_keys, subtree, listings]
+                  description: >-
+                    The default is `hot_keys`. `subtree` loads all listings and files. `listings` only counts the
+                    files. These two work in short steps; repeat the request until `next_token` is empty.
+                token: {type: string, minLength: 1, description: The `next_token` of the previous step.}
       responses:
         '200':
           description: Success.
@@ -1431,7 +1438,7 @@ components:
     WarmReport:
       type: object
       additionalProperties: false
-      required: [keys, cached, read, bytes, not_found, failed]
+      required: [keys, cached, read, bytes, not_found, failed, skipped, next_token]
       properties:
         keys: {type: integer, minimum: 0}
         cached: {type: integer, minimum: 0}
@@ -1439,6 +1446,8 @@ components:
         bytes: {type: integer, minimum: 0}
         not_found: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0}
+        skipped: {type: integer, minimum: 0, description: Files that are too large for the cache or excluded from it.}
+        next_token: {type: string}
     FileInfo:
       type: object
       additionalProperties: false

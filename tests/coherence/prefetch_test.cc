@@ -98,6 +98,25 @@ TEST_F(Prefetch, ListingPrefetchesAbstractsFirst) {
   EXPECT_EQ(count(CacheCounter::prefetch_hit), 6U) << "only the first read counts as a prefetch hit";
 }
 
+TEST_F(Prefetch, TreePrefetchesTheAbstractsThatExist) {
+  put_in_backend("/r/bare/page.md", "x");
+  ASSERT_TRUE(cached->tree(ctx, path_of("/r"), {}));
+  ASSERT_TRUE(idle());
+  EXPECT_EQ(reads_with("read_file"), 3U);
+  EXPECT_EQ(reads_with(".abstract.md"), 3U);
+}
+
+TEST_F(Prefetch, AMissingAbstractIsRequestedOnce) {
+  put_in_backend("/s/bare/page.md", "x");
+  for (int i = 0; i < 3; ++i) {
+    ASSERT_TRUE(cached->tree(ctx, path_of("/s"), {.level_limit = 1}));
+    ASSERT_TRUE(idle());
+    clock.advance_ms(2'001);
+  }
+  EXPECT_EQ(triggered(), 3U);
+  EXPECT_EQ(reads_with(".abstract.md"), 1U);
+}
+
 TEST_F(Prefetch, SequentialReadsPrefetchTheFollowingFiles) {
   for (int i = 0; i < 60; ++i) put_in_backend(fmt::format("/s/p{:02}.md", i), fmt::format("{}", i));
   EXPECT_EQ(read("/s/p00.md"), "0");
@@ -272,12 +291,12 @@ INSTANTIATE_TEST_SUITE_P(
                                      {.negative_only_prefixes = {"/r/sensitive"}, .negative_ttl_ms = 1'000}}),
     [](const auto& info) { return info.param.name; });
 
-TEST_F(Prefetch, BypassedReadsWalksAndBatchesDoNotTrigger) {
+TEST_F(Prefetch, BypassedReadsGlobsAndBatchesDoNotTrigger) {
   Context bypass;
   bypass.bypass_cache = true;
   (void)cached->read_dir(bypass, path_of("/r"));
   (void)cached->read_internal_dir(ctx, path_of("/r"));
-  ASSERT_TRUE(cached->tree(ctx, path_of("/r"), {}));
+  ASSERT_TRUE(cached->tree(bypass, path_of("/r"), {}));
   ASSERT_TRUE(cached->glob(ctx, path_of("/r"), "**/*.md", {}));
   const std::vector<Path> files = {path_of("/r/a/.overview.md"), path_of("/r/b/.overview.md")};
   for (int i = 0; i < 2; ++i) (void)cached->read_many(ctx, std::vector<PathView>(files.begin(), files.end()));

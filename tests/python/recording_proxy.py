@@ -33,6 +33,8 @@ class _Handler(BaseHTTPRequestHandler):
 class RecordingProxy(ThreadingHTTPServer):
     """Forwards to the URL `target`. `requests` has the method, the decoded path and the headers of each request."""
 
+    request_queue_size = 128
+
     def __init__(self, target: str):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.target, self.port, self.requests = urllib.parse.urlsplit(target).netloc, self.server_port, []

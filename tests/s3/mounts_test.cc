@@ -92,7 +92,7 @@ TEST_F(S3Mounts, CachedWalksNeedOneRequestPerPage) {
     objects[key] = i % 100 == 0 ? "a needle\n" : "hay\n";
   }
   server.put_objects(objects);
-  start(mount("/s3", config.prefix), "      provider: embedded\n");
+  start(mount("/s3", config.prefix), "      prefetch: {enabled: false}\n");  // it would add requests at any time
   const auto tree = [&] {
     return count_requests([&] { EXPECT_EQ(instance_->fs().tree(ctx, P("/s3/w"), {})->size(), kFiles + kDirs); });
   };

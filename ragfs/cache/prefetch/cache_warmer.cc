@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <deque>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -10,6 +11,13 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWarmBatchSize = 256;
+constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
+
+// The order of a walk by name, in which a directory's descendants precede its next sibling.
+bool is_walked_before(PathView a, PathView b) {
+  const auto rank = [](char c) { return c == '/' ? 0 : static_cast<int>(static_cast<unsigned char>(c)); };
+  return std::ranges::lexicographical_compare(a.text(), b.text(), {}, rank, rank);
+}
 
 }  // namespace
 
@@ -32,6 +40,49 @@ Result<void> CacheWarmer::warm(const Context& ctx, PathView path, WarmReport& re
   return {};
 }
 
+Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only,
+                                       WarmReport& report) {
+  if (!mount_.uses_cache()) return {};
+  const int64_t began_ns = Clock::system().monotonic_ns();
+  std::optional<Deadline> step_end;
+  std::vector<HotKey> batch;
+  const auto flush = [&] {
+    if (counts_only) report.keys += batch.size();
+    if (!counts_only && !batch.empty()) warm_batch(ctx, batch, report);
+    batch.clear();
+  };
+  const auto add = [&](PathView file, const FileInfo& info) {
+    if (info.kind != FileKind::file) return;
+    if (!mount_.serves(file) || info.aliased || info.size > mount_.policy().config().max_file_size_bytes) {
+      ++report.skipped;
+      return;
+    }
+    batch.push_back({std::string(file.text()), ObjectKind::file, 0});
+    if (batch.size() == kWarmBatchSize) flush();
+  };
+  const Result<FileInfo> top = reads_.stat(ctx, path);
+  if (!top) return std::unexpected(top.error());
+  if (!top->is_dir()) {
+    add(path, *top);
+    flush();
+    return {};
+  }
+  WalkRules rules;
+  rules.enter = [&](const WalkItem& item) { return after.is_within(item.path) || is_walked_before(after, item.path); };
+  rules.on_unreadable = [&](PathView dir) { report.failed += is_walked_before(after, dir) ? 1 : 0; };
+  Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
+    if (!is_walked_before(after, item.path)) return true;
+    // Finding `after` is slow in a directory that is too large for the cache, and must not dominate the step.
+    if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
+    add(item.path, *item.info);
+    if (item.info->is_dir() || !step_end->expired()) return true;
+    report.next = item.path.text();
+    return false;
+  });
+  if (walked) flush();
+  return walked;
+}
+
 void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report) {
   std::deque<MountPath> targets;  // a deque, because `keys` points into it
   std::vector<LookupKey> keys;
@@ -43,16 +94,16 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   std::vector<LookupResult> found = reader_.lookup_many(keys, ctx.deadline, NearCopy::yes);
   std::vector<size_t> missing;
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (!found[i].hit) missing.push_back(i);
+    if (!found[i].hit || reads_.needs_revalidation(found[i])) missing.push_back(i);
   }
   std::atomic<uint64_t> revalidated{0};
   std::atomic<uint64_t> read{0};
   std::atomic<uint64_t> bytes{0};
   std::atomic<uint64_t> not_found{0};
-  executor_.for_each(missing.size(), [&](size_t n) {
+  executor_.for_each_read(mount_, missing.size(), [&](size_t n) {
     const size_t i = missing[n];
-    // accept() revalidates an unconfirmed entry and, if it is unchanged, stores it as a current one.
-    if (found[i].unconfirmed && reads_.accept(ctx, targets[i], std::move(found[i]))) {
+    // accept() revalidates an old or unconfirmed entry and, if it is unchanged, stores it as a current one.
+    if (reads_.accept(ctx, targets[i], std::move(found[i]))) {
       ++revalidated;
     } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, targets[i], keys[i].kind)) {
       ++read;

@@ -1,6 +1,6 @@
-// CacheWarmer: reports the most frequently read entries of one mount and loads them, for `ragfs cache warm`.
+// CacheWarmer: reports the most frequently read entries of one mount and loads them, or a subtree, into the cache.
 //
-// These entries are the hot keys. Their read counts come from HotKeys, which is independent of the provider and can be
+// Those entries are the hot keys. Their read counts come from HotKeys, which is independent of the provider and can be
 // restored from the previous run (hot_keys_file.h). A hot key may therefore have no valid entry, for example
 // after an eviction, a mutation or a restart. Unlike ReadAhead::warm(), warm() waits until the entries are loaded.
 // Thread-safety: all methods may be called from any thread.
@@ -14,6 +14,7 @@
 #include "ragfs/cache/prefetch/warm_report.h"
 #include "ragfs/cache/read_executor.h"
 #include "ragfs/cache/read_path.h"
+#include "ragfs/cache/tree_walker.h"
 
 namespace ragfs {
 
@@ -21,8 +22,9 @@ class CacheWarmer {
  public:
   static constexpr size_t kMaxKeys = 4096;  // the maximum number of keys that one warm() loads
 
-  CacheWarmer(MountState& mount, CacheReader& reader, FillCoordinator& fills, ReadPath& reads, ReadExecutor& executor)
-      : mount_(mount), reader_(reader), fills_(fills), reads_(reads), executor_(executor) {}
+  CacheWarmer(MountState& mount, CacheReader& reader, FillCoordinator& fills, ReadPath& reads, TreeWalker& walker,
+              ReadExecutor& executor)
+      : mount_(mount), reader_(reader), fills_(fills), reads_(reads), walker_(walker), executor_(executor) {}
 
   // The hot keys at and below `path`, hottest first. Paths are relative to the mount.
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
@@ -30,6 +32,10 @@ class CacheWarmer {
   // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
+  // One step of loading the listings and files at and below `path`, which ends after about half a second. It continues
+  // behind `after`, which is the root at first and then WarmReport::next. With `counts_only`, it loads only listings
+  // and counts the files. Errors: those of stat() and read_dir().
+  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only, WarmReport& report);
 
  private:
   void warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report);
@@ -38,6 +44,7 @@ class CacheWarmer {
   CacheReader& reader_;
   FillCoordinator& fills_;
   ReadPath& reads_;
+  TreeWalker& walker_;
   ReadExecutor& executor_;
 };
 

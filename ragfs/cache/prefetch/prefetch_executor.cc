@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #include "ragfs/base/range_check.h"
 
@@ -14,7 +15,7 @@ namespace ragfs {
 Result<void> PrefetchConfig::validate() const {
   if (auto ok = require_in_range("prefetch.concurrency", concurrency, 1, 64); !ok) return ok;
   if (auto ok = require_in_range("prefetch.max_queued", max_queued, 1, 65'536); !ok) return ok;
-  if (auto ok = require_in_range("prefetch.max_objects", max_objects, 4, 16); !ok) return ok;
+  if (auto ok = require_in_range("prefetch.max_objects", max_objects, 4, 256); !ok) return ok;
   if (auto ok = require_in_range("prefetch.cooldown_ms", cooldown_ms, 1, 10'000); !ok) return ok;
   if (auto ok = require_in_range("prefetch.busy_reads_per_second", busy_reads_per_second, 0, 1'000'000'000); !ok)
     return ok;
@@ -22,12 +23,13 @@ Result<void> PrefetchConfig::validate() const {
 }
 
 PrefetchExecutor::~PrefetchExecutor() {
-  std::vector<Thread> threads;
+  std::list<Thread> threads;
   {
     MutexLock lock(mutex_);
     stop_ = true;
     work_available_.notify_all();
     threads = std::move(threads_);
+    if (retired_.joinable()) threads.push_back(std::move(retired_));
   }
   for (Thread& thread : threads) thread.join();
 }
@@ -48,6 +50,11 @@ bool PrefetchExecutor::is_sleeping() const {
   return !has_monitor_ && running_ == 0 && idle_ == threads_.size();
 }
 
+size_t PrefetchExecutor::threads() const {
+  MutexLock lock(mutex_);
+  return threads_.size();
+}
+
 bool PrefetchExecutor::make_room(PrefetchPriority priority) {
   for (size_t lower = 0; lower < static_cast<size_t>(priority); ++lower) {
     if (queues_[lower].empty()) continue;
@@ -60,10 +67,11 @@ bool PrefetchExecutor::make_room(PrefetchPriority priority) {
 
 void PrefetchExecutor::start_thread() {
   if (idle_ >= queued_locked() || threads_.size() >= config_.concurrency) return;
+  const auto self = threads_.emplace(threads_.end());
   try {
-    threads_.emplace_back([this] { run(); });
+    *self = Thread([this, self] { run(self); });
   } catch (const std::system_error&) {
-    // The task stays queued until a thread is available.
+    threads_.erase(self);  // the task stays queued until a thread is available
   }
 }
 
@@ -174,20 +182,25 @@ bool PrefetchExecutor::wait_until_idle(Deadline deadline) {
   return true;
 }
 
-PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done) {
+PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done, std::list<Thread>::iterator self, Thread& to_join) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
     --running_;
     --owners_[done].running;
     task_ended_.notify_all();
   }
+  const Deadline idle_until = Deadline::in_ms(config_.idle_ms);
   while (!stop_) {
     if (queued_locked() > 0 && may_begin()) return take();
     const bool is_monitor = !has_monitor_ && !may_sleep();
+    if (!is_monitor && idle_until.expired()) {
+      to_join = std::exchange(retired_, std::move(*self));
+      threads_.erase(self);
+      break;
+    }
     ++idle_;
     has_monitor_ |= is_monitor;
-    (void)work_available_.wait_until(mutex_,
-                                     is_monitor ? Deadline::in_ns(busy() ? kWindowNs : kTickNs) : Deadline::never());
+    (void)work_available_.wait_until(mutex_, is_monitor ? Deadline::in_ns(busy() ? kWindowNs : kTickNs) : idle_until);
     --idle_;
     if (!is_monitor) continue;
     has_monitor_ = false;
@@ -209,13 +222,14 @@ PrefetchExecutor::Task PrefetchExecutor::take() {
   return {};
 }
 
-void PrefetchExecutor::run() {
+void PrefetchExecutor::run(std::list<Thread>::iterator self) {
   // Affects only this thread. A failure is harmless.
   constexpr int kNiceness = 10;
   (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNiceness);
   CacheCounters* done = nullptr;
+  Thread to_join;
   while (true) {
-    const Task task = next(done);
+    const Task task = next(done, self, to_join);
     if (!task.run) return;
     task.run();
     done = task.owner;

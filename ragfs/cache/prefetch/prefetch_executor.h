@@ -1,7 +1,8 @@
 // PrefetchExecutor: a thread pool with a priority queue and a byte budget, for best-effort prefetch tasks.
 //
 // If the queue is full, a new task replaces the oldest task of the lowest priority below its own, or is dropped. Each
-// task has an owner: a mount, identified by its CacheCounters. Threads start on demand and run at a lower OS priority.
+// task has an owner: a mount, identified by its CacheCounters. Threads start on demand, run at a lower OS
+// priority and end when they are idle.
 //
 // Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
@@ -18,8 +19,8 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <list>
 #include <map>
-#include <vector>
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
@@ -61,6 +62,7 @@ class PrefetchExecutor {
   size_t queued() const;
   // True if all threads, including the monitor, sleep until the next task. For tests.
   bool is_sleeping() const;
+  size_t threads() const;
 
   const PrefetchConfig& config() const { return config_; }
 
@@ -94,9 +96,10 @@ class PrefetchExecutor {
   bool make_room(PrefetchPriority priority) RAGFS_REQUIRES(mutex_);
   size_t queued_locked() const RAGFS_REQUIRES(mutex_);
   void start_thread() RAGFS_REQUIRES(mutex_);
-  // Counts a task of the owner `done` as finished, unless it is nullptr, and waits for the next. Empty at shutdown.
-  Task next(CacheCounters* done);
-  void run();
+  // Counts a task of the owner `done` as finished, unless it is nullptr, and waits for the next. Empty if the thread
+  // must end. `to_join` may then receive a thread that has ended earlier.
+  Task next(CacheCounters* done, std::list<Thread>::iterator self, Thread& to_join);
+  void run(std::list<Thread>::iterator self);
 
   const PrefetchConfig config_;
   PrefetchBudget budget_;
@@ -116,7 +119,8 @@ class PrefetchExecutor {
   size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::array<std::deque<Task>, kPrefetchPriorities> queues_ RAGFS_GUARDED_BY(mutex_);
   std::map<const CacheCounters*, Owner> owners_ RAGFS_GUARDED_BY(mutex_);
-  std::vector<Thread> threads_ RAGFS_GUARDED_BY(mutex_);
+  std::list<Thread> threads_ RAGFS_GUARDED_BY(mutex_);
+  Thread retired_ RAGFS_GUARDED_BY(mutex_);  // the last thread that ended; the next one or the destructor joins it
 };
 
 }  // namespace ragfs

@@ -139,6 +139,15 @@ TEST_F(PrefetchExecutorTest, ThrottlingKeepsWarmUpTasks) {
   EXPECT_TRUE(run_until(0, [&] { return ran('w'); }));
 }
 
+TEST_F(PrefetchExecutorTest, IdleThreadsEndAndStartAgain) {
+  open({.concurrency = 4, .idle_ms = 1});
+  EXPECT_EQ(executor->threads(), 0U);
+  for (const char name : {'a', 'b', 'c'}) {
+    for (int i = 0; i < 8; ++i) submit(high, name);
+    EXPECT_TRUE(run_until(0, [&] { return ran(name) && executor->queued() == 0 && executor->threads() == 0; }));
+  }
+}
+
 // An old measurement of the read rate must not allow a task to start.
 TEST_F(PrefetchExecutorTest, MeasuresTheRateAgainAfterSleeping) {
   throttled = true;
@@ -213,7 +222,7 @@ TEST(PrefetchConfigTest, ErrorsGiveTheAllowedRange) {
   EXPECT_TRUE(PrefetchConfig().validate());
   for (const PrefetchConfig& invalid :
        {PrefetchConfig{.concurrency = 0}, PrefetchConfig{.max_queued = 0}, PrefetchConfig{.max_objects = 3},
-        PrefetchConfig{.max_objects = 17}, PrefetchConfig{.busy_reads_per_second = 1'000'000'001},
+        PrefetchConfig{.max_objects = 257}, PrefetchConfig{.busy_reads_per_second = 1'000'000'001},
         PrefetchConfig{.cooldown_ms = 0}, PrefetchConfig{.cooldown_ms = 10'001},
         PrefetchConfig{.bytes_per_second = 1}}) {
     const auto valid = invalid.validate();

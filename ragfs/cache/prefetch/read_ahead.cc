@@ -5,6 +5,7 @@
 #include <iterator>
 #include <utility>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
 
@@ -40,14 +41,16 @@ size_t find_name(std::string_view text, std::string_view name) {
 }  // namespace
 
 ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader,
-                     FillCoordinator& fills, PrefetchExecutor& executor)
+                     FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor)
     : mount_(mount),
       clock_(clock),
       tiers_(tiers),
       reader_(reader),
       fills_(fills),
+      hints_(hints),
       executor_(executor),
-      predicts_(executor.config().enabled),
+      predicts_(predicts(mount, executor.config())),
+      predicts_all_(predicts_ && !executor.config().remote_abstracts_only),
       cooldown_(executor.config().cooldown_ms) {}
 
 // All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
@@ -56,7 +59,10 @@ ReadAhead::~ReadAhead() {
   executor_.remove_owner(mount_.counters());
 }
 
-bool ReadAhead::stop(Deadline deadline) { return executor_.stop(mount_.counters(), deadline); }
+bool ReadAhead::stop(Deadline deadline) {
+  stopped_ = true;
+  return executor_.stop(mount_.counters(), deadline);
+}
 
 bool ReadAhead::can_fill() const {
   const BreakerState state = tiers_.provider().state();
@@ -82,7 +88,10 @@ bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
 }
 
 void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
-  executor_.submit(mount_.counters(), priority, std::move(task));
+  executor_.submit(mount_.counters(), priority, [this, task = std::move(task)] {
+    const InterruptScope scope([this] { return stopped_.load(); });  // a stalled backend must not delay the shutdown
+    task();
+  });
 }
 
 // --- Triggers ---
@@ -96,7 +105,9 @@ void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_t
 void ReadAhead::on_miss(PathView path, bool may_trigger) {
   // If the file was prefetched, it was changed or evicted before this read.
   count_waste(path, ObjectKind::file);
-  if (!may_trigger || !predicts_ || throttled()) return;
+  // A reader that joins a running prefetch counts as a miss, but the prediction was right.
+  if (may_trigger && path.name() == kAbstract) yield_.record_use(static_cast<size_t>(Reason::abstract));
+  if (!may_trigger || !predicts_all_ || throttled()) return;
   detect_sequence(path);
   enter_scope(path);
 }
@@ -107,16 +118,37 @@ void ReadAhead::on_listing_hit(PathView path) {
 
 void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
   if (!predicts_ || throttled()) return;
-  enter_scope(path);
+  if (predicts_all_) enter_scope(path);
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!try_trigger(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
-  submit(PrefetchPriority::high, [this, listed] { read_items(items_below(*listed, /*urgent=*/true)); });
-  submit(PrefetchPriority::low, [this, listed] { read_items(items_below(*listed, /*urgent=*/false)); });
+  submit(PrefetchPriority::high,
+         [this, listed] { read_items(items_below(*listed, /*urgent=*/true), PrefetchPriority::high); });
+  if (!predicts_all_) return;
+  submit(PrefetchPriority::low,
+         [this, listed] { read_items(items_below(*listed, /*urgent=*/false), PrefetchPriority::low); });
+}
+
+size_t ReadAhead::begin_tree(PathView root) {
+  if (!may_read(root, ObjectKind::listing) || !try_trigger(Trigger::tree, root)) return 0;
+  return executor_.config().max_objects * kCandidatesPerObject;
+}
+
+void ReadAhead::on_tree(std::vector<Path> directories) {
+  if (directories.empty()) return;
+  submit(PrefetchPriority::high, [this, directories = std::move(directories)] {
+    if (!is_worthwhile(Reason::abstract)) return;
+    std::vector<Item> items;
+    for (const Path& directory : directories) {
+      if (auto path = child_path(directory, kAbstract))
+        items.push_back({*std::move(path), ObjectKind::file, Reason::abstract});
+    }
+    read_items(items, PrefetchPriority::high);
+  });
 }
 
 void ReadAhead::on_overview(PathView path, const Bytes& payload) {
-  if (!predicts_ || throttled()) return;
+  if (!predicts_all_ || throttled()) return;
   const PathView directory = path.parent();
   if (!may_read(directory, ObjectKind::listing) || !try_trigger(Trigger::overview, directory)) return;
   submit(PrefetchPriority::normal, [this, at = Path(directory), text = payload] { read_below_overview(at, text); });
@@ -162,7 +194,7 @@ void ReadAhead::warm(const std::vector<HotKey>& keys) {
     const size_t to = std::min(all.size(), from + batch_size);
     std::vector<Item> batch(std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(from)),
                             std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(to)));
-    submit(PrefetchPriority::warm, [this, items = std::move(batch)] { read_items(items); });
+    submit(PrefetchPriority::warm, [this, items = std::move(batch)] { read_items(items, PrefetchPriority::warm); });
   }
 }
 
@@ -220,7 +252,7 @@ void ReadAhead::read_hot(const Path& scope) {
   std::erase_if(hot, [](const HotKey& key) { return key.reads < kMinHotReads; });
   if (hot.empty() || !is_worthwhile(Reason::hot)) return;
   count(CacheCounter::prefetch_triggered);
-  read_items(items_of(hot, Reason::hot));
+  read_items(items_of(hot, Reason::hot), PrefetchPriority::normal);
 }
 
 void ReadAhead::read_sequence(const Path& directory, const std::string& before, const std::string& name) {
@@ -242,7 +274,7 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
   }
   // A read of the middle file starts the next prefetch, before the reader reaches the end of this one.
   if (!items.empty()) items[items.size() / 2].marked = true;
-  read_items(items);
+  read_items(items, PrefetchPriority::high);
 }
 
 void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview) {
@@ -262,10 +294,22 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
   std::ranges::stable_sort(named, {}, &std::pair<size_t, Item>::first);
   std::vector<Item> items;
   for (auto& [at, item] : named) items.push_back(std::move(item));
-  read_items(items);
+  read_items(items, PrefetchPriority::normal);
 }
 
-void ReadAhead::read_items(const std::vector<Item>& items) {
+bool ReadAhead::is_futile(const Item& item) {
+  const PathView path = item.path;
+  if (path.is_root()) return false;
+  const MountPath parent(mount_, path.parent());
+  const std::optional<CacheHit> listing =
+      item.kind == ObjectKind::file ? reader_.try_lookup(parent.at, ObjectKind::listing) : std::nullopt;
+  const std::optional<ListingView> view = listing ? ListingView::parse(listing->envelope.payload) : std::nullopt;
+  if (!view) return hints_.get(hint_key(path, item.kind)) != 0;
+  const std::optional<FileInfo> entry = view->find(path.name());
+  return !entry || entry->is_dir() || entry->size > mount_.policy().config().max_file_size_bytes;
+}
+
+void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority priority) {
   expire_unread();
   if (!can_fill()) return count(CacheCounter::prefetch_dropped);
   const size_t limit = executor_.config().max_objects;
@@ -277,7 +321,7 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
     if (!may_read(item.path, item.kind)) continue;
     const MountPath& target = targets.emplace_back(mount_, item.path);
     // Skip the lookup of an entry that is probably in memory. If it is absent or invalid, only a prefetch is lost.
-    if (tiers_.may_hold_in_memory(target.at, item.kind)) {
+    if (tiers_.may_hold_in_memory(target.at, item.kind) || is_futile(item)) {
       targets.pop_back();
       continue;
     }
@@ -286,13 +330,10 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
   }
   Context ctx;
   if (keys_to_find.empty() || !keys_to_find.front().at->make_current(ctx.deadline)) return;
-  // With is_prefetch, the new entries are evicted first until they are read. The items of warm(), which are never mixed
-  // with others, are not predictions but restore the working set, so they are stored as ordinary entries.
-  ctx.is_prefetch = items.front().reason != Reason::warm;
-  const auto found =
-      reader_.lookup_many(keys_to_find, ctx.deadline, ctx.is_prefetch ? NearCopy::prefetch : NearCopy::yes);
+  const auto found = reader_.lookup_many(keys_to_find, ctx.deadline,
+                                         priority == PrefetchPriority::warm ? NearCopy::yes : NearCopy::prefetch);
   RAGFS_PAUSE_POINT("prefetch.looked_up");
-  size_t read = 0;
+  const auto reads = std::make_shared<Reads>();
   for (size_t i = 0; i < candidates.size(); ++i) {
     // An unconfirmed entry is left to its next reader, which revalidates it and reads the file only if it changed.
     if (found[i].hit || found[i].unconfirmed) {
@@ -300,12 +341,29 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
       if (found[i].copied_to_near) count_fill(*candidates[i], found[i].hit->envelope.payload.size());
       continue;
     }
-    if (read >= limit) break;
-    if (!executor_.may_continue(mount_.counters())) return;
-    if (!may_read(candidates[i]->path, candidates[i]->kind)) continue;
+    if (reads->items.size() >= limit) break;
     if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at, ctx.deadline)) continue;
-    ++read;
-    (void)read_item(ctx, *candidates[i], targets[i]);
+    reads->items.push_back(*candidates[i]);
+  }
+  const size_t threads = is_remote(mount_.backend().traits()) ? executor_.config().concurrency : 1;
+  for (size_t i = 1; i < std::min(threads, reads->items.size()); ++i) {
+    submit(priority, [this, reads] { read_remaining(*reads); });
+  }
+  read_remaining(*reads);
+}
+
+void ReadAhead::read_remaining(Reads& reads) {
+  for (size_t i = reads.next++; i < reads.items.size(); i = reads.next++) {
+    if (!executor_.may_continue(mount_.counters())) return;
+    const Item& item = reads.items[i];
+    const MountPath target(mount_, item.path);
+    // A reader may have been faster.
+    if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target.at, item.kind)) continue;
+    // With is_prefetch, the new entries are evicted first until they are read. The items of warm() are not predictions
+    // but restore the working set, so they are stored as ordinary entries.
+    Context ctx;
+    ctx.is_prefetch = item.reason != Reason::warm;
+    (void)read_item(ctx, item, target);
   }
 }
 
@@ -313,7 +371,12 @@ bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath&
   RAGFS_PAUSE_POINT("prefetch.before_read");
   const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, target, item.kind);
   if (!loaded) {
-    if (loaded.error().code != ErrorCode::not_found) count(CacheCounter::prefetch_failed);
+    const ErrorCode code = loaded.error().code;
+    if (code != ErrorCode::not_found) count(CacheCounter::prefetch_failed);
+    if (is_absence(code) || code == ErrorCode::is_a_directory || code == ErrorCode::permission_denied) {
+      hints_.set(hint_key(item.path, item.kind), 1);
+      yield_.record_prefetch(static_cast<size_t>(item.reason));
+    }
     return false;
   }
   if (!loaded->filled) return true;  // another caller is reading it
@@ -325,7 +388,7 @@ bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath&
 void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
   const uint64_t limit = item.kind == ObjectKind::file ? mount_.policy().config().max_file_size_bytes
                                                        : mount_.policy().config().max_listing_bytes;
-  if (bytes > limit) return;  // too large to be cached
+  if (bytes > limit) return hints_.set(hint_key(item.path, item.kind), 1);  // too large to be cached
   count(CacheCounter::prefetch_filled);
   yield_.record_prefetch(static_cast<size_t>(item.reason));
   const UnreadPrefetches::Note note{static_cast<uint8_t>(item.reason), item.marked};

@@ -2,6 +2,7 @@
 //
 // Readers report their accesses (on_*), which costs them a few loads. These accesses trigger a prefetch:
 // - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
+// - a tree: the `.abstract.md` of its directories;
 // - two consecutive files of a directory: the following files, and more once half of those have been read;
 // - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
 // - a miss or a listing in a scope: the scope's hot keys, which are its most frequently read entries (hot_keys.h).
@@ -20,6 +21,7 @@
 #include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/cooldown_table.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/path_hints.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
 #include "ragfs/cache/prefetch/sequential_reads.h"
@@ -30,11 +32,16 @@ namespace ragfs {
 class ReadAhead {
  public:
   ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills,
-            PrefetchExecutor& executor);
+            PathHints& hints, PrefetchExecutor& executor);
   // Waits for running tasks.
   ~ReadAhead();
   ReadAhead(const ReadAhead&) = delete;
   ReadAhead& operator=(const ReadAhead&) = delete;
+
+  // True if the accesses to `mount` trigger prefetches.
+  static bool predicts(const MountState& mount, const PrefetchConfig& config) {
+    return config.enabled && (!config.remote_abstracts_only || is_remote(mount.backend().traits()));
+  }
 
   // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false; the read then
   // starts no prefetch and only counts an earlier one as used or wasted.
@@ -53,9 +60,13 @@ class ReadAhead {
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
   void on_listing(PathView path, const SharedListing& listing);
+  // Called before a tree walk. Returns how many of its directories on_tree() accepts, or 0 to skip that call.
+  size_t begin_tree(PathView root);
+  void on_tree(std::vector<Path> directories);
   // Called for a mutation of `path`: counts unread prefetches of the file and of its parent's listing as waste. Entries
   // below `path` cannot be found by hash; each is counted when a read misses it or when expire_unread() removes it.
   void on_change(PathView path) {
+    hints_.set(hint_key(path, ObjectKind::file), 0);
     count_waste(path, ObjectKind::file);
     if (!path.is_root()) count_waste(path.parent(), ObjectKind::listing);
   }
@@ -63,7 +74,7 @@ class ReadAhead {
   // Loads these keys in the background. Their paths are relative to the identity's root.
   void warm(const std::vector<HotKey>& keys);
 
-  // Starts no more tasks and waits for the running ones. Returns false at the deadline.
+  // Starts no more tasks, interrupts the running ones and waits for them. Returns false at the deadline.
   bool stop(Deadline deadline);
 
  private:
@@ -71,7 +82,7 @@ class ReadAhead {
   // A task reads at most PrefetchConfig::max_objects entries from the backend. It looks up this many times as many,
   // because some are already cached.
   static constexpr size_t kCandidatesPerObject = 4;
-  enum class Trigger : uint8_t { listing = 1, sequence, overview, scope };
+  enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree };
   // Why an entry is prefetched. The share of used prefetches is tracked per reason. The first three follow a listing.
   // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
@@ -85,7 +96,15 @@ class ReadAhead {
     Path directory;
     SharedListing entries;
   };
+  // The backend reads of one task, which several threads may share.
+  struct Reads {
+    std::vector<Item> items;
+    std::atomic<size_t> next{0};
+  };
 
+  uint64_t hint_key(PathView path, ObjectKind kind) const {
+    return hash64(path.text(), MountPath(mount_, path).at.absence_id() + static_cast<uint64_t>(kind));
+  }
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
   // True, and counted, while the read rate is too high for prefetching.
   bool throttled() {
@@ -118,7 +137,10 @@ class ReadAhead {
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
-  void read_items(const std::vector<Item>& items);
+  void read_items(const std::vector<Item>& items, PrefetchPriority priority);
+  void read_remaining(Reads& reads);
+  // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
+  bool is_futile(const Item& item);
   // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
   bool read_item(const Context& ctx, const Item& item, const MountPath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
@@ -141,8 +163,11 @@ class ReadAhead {
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
+  PathHints& hints_;  // by hint_key(): 1 if the last prefetch was futile
   PrefetchExecutor& executor_;
-  const bool predicts_;  // false: only warm() prefetches
+  const bool predicts_;      // false: only warm() prefetches
+  const bool predicts_all_;  // false: only abstracts are predicted
+  std::atomic<bool> stopped_{false};
   CooldownTable cooldown_;
   UnreadPrefetches unread_;
   PrefetchYield yield_;

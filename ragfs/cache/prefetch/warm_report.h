@@ -1,20 +1,23 @@
-// WarmReport: the result of loading the hot keys into the cache (`ragfs cache warm`).
+// WarmReport: the result of loading the hot keys or a subtree into the cache (`ragfs cache warm`).
 // The hot keys are the most frequently read entries (hot_keys.h).
 //
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>
+#include <string>
 
 namespace ragfs {
 
 struct WarmReport {
-  uint64_t keys = 0;       // hot keys that were looked up
+  uint64_t keys = 0;       // hot keys or files that were looked up
   uint64_t cached = 0;     // already cached, or revalidated
   uint64_t read = 0;       // read from the backend
   uint64_t bytes = 0;      // total size of the entries read from the backend
   uint64_t not_found = 0;  // no longer exist
   uint64_t failed = 0;     // could not be read
+  uint64_t skipped = 0;    // files of a subtree that are too large for the cache or excluded from it
+  std::string next;        // where the next step of a subtree continues; empty after the last
 };
 
 }  // namespace ragfs

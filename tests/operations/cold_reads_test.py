@@ -1,0 +1,146 @@
+"""The requests that cold reads send to S3, with default settings."""
+
+import json
+import os
+import subprocess
+import threading
+import time
+
+import pytest
+
+from recording_proxy import RecordingProxy
+from roots import make_tree, minio, ragfs, ragfs_json, s3_root, serving  # noqa: F401: fixtures
+from support import BUILD, wait_until
+
+
+class RequestLog(list):
+    """Calls `hold` with each request's method and path before the proxy forwards it."""
+
+    hold = None
+
+    def append(self, request):
+        super().append(request)
+        if self.hold:
+            self.hold(*request[:2])
+
+    def of(self, method: str, suffix: str) -> list[str]:
+        return [path for sent, path, _ in list(self) if sent == method and path.endswith(suffix)]
+
+    def gather(self, suffix: str, count: int, latency_s: float = 0) -> threading.Event:
+        """Holds the GETs of such files until `count` of them are in flight, and then sets the event."""
+        self.clear()
+        gathered = threading.Event()
+
+        def hold(method, path):
+            time.sleep(latency_s)
+            if method == "GET" and path.endswith(suffix):
+                if len(self.of("GET", suffix)) >= count:
+                    gathered.set()
+                if not gathered.wait(20):
+                    self.hold = None
+
+        self.hold = hold
+        return gathered
+
+
+@pytest.fixture
+def sent(minio, s3_root, monkeypatch):
+    with RecordingProxy(minio) as proxy:
+        proxy.requests = RequestLog()
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{proxy.port}")
+        yield proxy.requests
+
+
+def counter(request, name: str) -> int:
+    return json.loads(request("/api/v1/cache/stats"))["counters"][name]
+
+
+def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
+    abstracts = {"ls": [f"ls/d{i}/.abstract.md" for i in range(6)],
+                 "tree": [f"tree/{name}/.abstract.md" for name in ("a", "a/b", "a/b/c", "d")]}
+    tree = {name: name.encode() for names in abstracts.values() for name in names}
+    source = make_tree(tmp_path / "source", {**tree, "tree/bare/page.md": b"", "ls/d0/.overview.md": b""})
+    ragfs("--root", s3_root, "import", source, "/")
+    sent.clear()
+    ragfs("--root", s3_root, "ls", "/ls")
+    assert not sent.of("GET", ".md"), "a single command does not prefetch"
+    with serving("--root", s3_root) as (_, request):
+        for route, directory in (("directories", "ls"), ("tree", "tree")):
+            filled, names = counter(request, "prefetch_filled"), abstracts[directory]
+            gathered = sent.gather(".abstract.md", len(names))
+            request(f"/api/v1/{route}?path=/{directory}")
+            assert gathered.wait(60), sent
+            assert wait_until(lambda: counter(request, "prefetch_filled") == filled + len(names))
+            for name in names:
+                assert request(f"/api/v1/files?path=/{name}") == name
+            assert sorted(sent.of("GET", ".md")) == sorted(f"/tree/some/prefix/{name}" for name in names)
+    with serving("--root", source) as (_, request):
+        request("/api/v1/directories?path=/ls")
+        assert counter(request, "prefetch_triggered") == 0, "a local directory is not prefetched"
+
+
+def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
+    tree = {f"{top}/d{i % 4}/{i}.md": b"needle\n" for top in ("grep", "warm") for i in range(40)}
+    ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", tree), "/")
+    with serving("--root", s3_root) as (_, request):
+        sent.gather(".md", 40, latency_s=0.02)
+        request("/api/v1/stat?path=/grep")
+        gathered = sent.gather(".md", 40, latency_s=0.02)
+        found = json.loads(request("/api/v1/grep", {"path": "/grep", "pattern": "needle", "recursive": True}))
+        assert len(found["matches"]) == 40 and gathered.is_set()
+        assert len([path for _, path, _ in sent if not path.endswith((".md", "epoch", "health"))]) == 1, "one listing"
+
+        gathered = sent.gather(".md", 40, latency_s=0.6)  # long enough for the bar to appear
+        controller, terminal = os.openpty()
+        with open(controller, "rb", buffering=0) as shown, open(terminal, "wb"):
+            printed = subprocess.check_output([BUILD / "ragfs", "--root", s3_root, "cache", "warm", "/warm"], text=True,
+                                              stderr=terminal, env={**os.environ, "TERM": "xterm"})
+            os.write(terminal, b"end")
+            bar = b""
+            while not bar.endswith(b"end"):
+                bar += shown.read(4096)
+        assert b"[############] loading 40 of 40 (100%)" in bar
+        assert "40 files: 0 already cached, 40 read (280 B)" in printed and gathered.is_set()
+        sent.hold = None
+        sent.clear()
+        assert request("/api/v1/files?path=/warm/d3/39.md") == "needle\n" and not sent.of("GET", ".md")
+
+
+def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
+    """Slow listings make the command take several steps. The names sort differently as paths and as components."""
+    names = ["a/b/f", "a/b.md", "a/b-c/f", "a/c", "a.md", "a-b/.hidden", "z/f"]
+    source = make_tree(tmp_path / "source", {**dict.fromkeys(names, b"x"), "large": bytes(5000), "empty": None})
+    ragfs("--root", s3_root, "import", source, "/")
+    s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
+    mounts = [{"path": "/m/s3", "type": "s3fs", "s3": s3}, {"path": "/m/queue", "type": "queuefs"},
+              {"path": "/m/local", "type": "localfs", "local_dir": "source"}]
+    config = tmp_path / "ragfs.yaml"
+    config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts, "cache": {"max_file_size_bytes": 4096}}}))
+    with serving("-c", config) as (_, request):
+        sent.hold = lambda _method, path: time.sleep(0.6 if path.rstrip("/") == "/tree" else 0)
+        step = json.loads(request("/api/v1/cache/warm", {"path": "/m/s3", "load": "listings"}))
+        assert step["next_token"] and 0 < step["keys"] < len(names) and not sent.of("GET", ".md")
+        ragfs("-c", config, "cache", "flush")
+        report = ragfs_json("-c", config, "cache", "warm", "/m")
+        assert (report["keys"], report["read"], report["skipped"]) == (2 * len(names), 2 * len(names), 2)
+        sent.hold = None
+        assert ragfs_json("-c", config, "cache", "warm", "/m/s3/a.md")["cached"] == 1
+        assert "/m/s3/none" in ragfs("-c", config, "cache", "warm", "/m/s3/none", code=1).stderr
+
+
+def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
+    files = {f"d/{i}.md": f"written {i}".encode() for i in range(5)}
+    large = os.urandom(9 << 19).hex()  # 9 MiB
+    source = make_tree(tmp_path / "source", {**files, "large.txt": large.encode()})
+    options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"]
+    ragfs(*options, "import", source, "/")
+    ragfs(*options, "write", "/single.md", "single")
+    sent.clear()
+    assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 1
+    with serving(*options) as (_, request):
+        for name, content in {**files, "single.md": b"single"}.items():
+            assert request(f"/api/v1/files?path=/{name}") == content.decode()
+        assert not sent.of("GET", ".md"), "the disk tier has the files that earlier processes wrote"
+        sent.clear()
+        assert request("/api/v1/files?path=/large.txt") == large
+        assert len(sent.of("GET", "large.txt")) == 2 and len(sent.of("HEAD", "large.txt")) <= 5
