@@ -13,7 +13,8 @@ std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& d
   PrefetchExecutor* const executor = domain.prefetch_executor();
   if (executor == nullptr || !mount.is_cacheable()) return nullptr;
   if (!ReadAhead::predicts(mount, executor->config()) && !domain.config().warm_on_start) return nullptr;
-  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(), domain.path_hints(), *executor);
+  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(),
+                                     domain.path_hints(), *executor);
 }
 
 }  // namespace
@@ -30,7 +31,8 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_,
              read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
-      walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier(), read_ahead_.get()),
+      walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier(),
+              read_ahead_.get()),
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {}
 

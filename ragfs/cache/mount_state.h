@@ -39,7 +39,9 @@ struct CachedMountConfig {
 };
 
 // True for S3 and database servers, where each call is a network round trip.
-inline bool is_remote(const FileSystemTraits& traits) { return traits.recursive_listing || traits.late_apply_bound_ms > 0; }
+inline bool is_remote(const FileSystemTraits& traits) {
+  return traits.recursive_listing || traits.late_apply_bound_ms > 0;
+}
 
 class MountState {
  public:
