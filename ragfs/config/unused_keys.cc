@@ -112,13 +112,17 @@ class UnusedKeyRules {
               "with provider embedded; use embedded.dram_bytes");
     unused_if(cache.embedded.disk.directories.empty(), {"embedded.disk"}, "without directories; set them");
     unused_if(cache.negative.ttl_ms == 0, {"negative.names"}, "without negative.ttl_ms; set that");
-    // Config::places holds the keys that the file contains. An explicit `prefetch.enabled: false` gives only a warning.
-    const bool switched_off = config_.places.contains(prefix_ + "prefetch.enabled");
-    unused_if(!cache.prefetch.enabled.value_or(may_span_hosts()) && !cache.warm_on_start, {"prefetch"},
-              "unless prefetch.enabled is true; set that", switched_off ? RuleKind::disabled : RuleKind::if_changed);
+    constexpr std::string_view kNoPrefetch = "unless prefetch.enabled is true; set that";
+    unused_if(!cache.prefetch.enabled.has_value() && !may_span_hosts() && !cache.warm_on_start, {"prefetch"},
+              kNoPrefetch);
+    unused_if(cache.prefetch.enabled == false && !cache.warm_on_start,
+              {"prefetch.concurrency", "prefetch.queue_limit", "prefetch.max_objects", "prefetch.cooldown_ms",
+               "prefetch.bytes_per_second", "prefetch.busy_reads_per_second"},
+              kNoPrefetch, RuleKind::disabled);
     unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";
-    unused_if(cache.shared, {"verify_sample", "inherited", "negative", "prefetch", "warm_on_start"}, kShared);
+    unused_if(cache.shared, {"verify_sample", "inherited", "negative", "warm_on_start"}, kShared);
+    unused_if(cache.shared && cache.prefetch.enabled.value_or(true), {"prefetch"}, kShared);
     unused_if(cache.shared && near_cache, {"near_cache_bytes"}, kShared);
   }
 
