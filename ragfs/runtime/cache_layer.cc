@@ -457,14 +457,16 @@ Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, s
     const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
     if (!PathView::is_normal(after)) return {};
     token = {};
-    auto warmed = mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), counts_only, report);
+    auto warmed =
+        mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), counts_only, report);
     if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
     found = {};
     if (!report.next.empty()) report.next = prefix + to_hex(report.next);
     return warmed;
   });
   if (!done) return std::unexpected(std::move(done.error()));
-  if (!token.empty()) return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
+  if (!token.empty())
+    return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
   if (!found) return std::unexpected(std::move(found.error()));
   return report;
 }
