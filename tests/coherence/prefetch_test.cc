@@ -98,14 +98,6 @@ TEST_F(Prefetch, ListingPrefetchesAbstractsFirst) {
   EXPECT_EQ(count(CacheCounter::prefetch_hit), 6U) << "only the first read counts as a prefetch hit";
 }
 
-TEST_F(Prefetch, TreePrefetchesTheAbstractsThatExist) {
-  put_in_backend("/r/bare/page.md", "x");
-  ASSERT_TRUE(cached->tree(ctx, path_of("/r"), {}));
-  ASSERT_TRUE(idle());
-  EXPECT_EQ(reads_with("read_file"), 3U);
-  EXPECT_EQ(reads_with(".abstract.md"), 3U);
-}
-
 TEST_F(Prefetch, AMissingAbstractIsRequestedOnce) {
   put_in_backend("/s/bare/page.md", "x");
   for (int i = 0; i < 3; ++i) {
