@@ -22,6 +22,7 @@ TEST_P(S3Coherence, ReadsAreNeverStale) {
   };
   stress::StressSetting setting = stress::with_backend(stress::find_setting(GetParam()).value(), open);
   setting.mount.cached_grep = true;  // the default for configured mounts
+  setting.mount.has_markers = true;
   stress::StressConfig config;
   config.seed = std::random_device{}();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : 2'000;
