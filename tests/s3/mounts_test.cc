@@ -49,6 +49,19 @@ class S3Mounts : public S3Test {
     return 0;
   }
 
+  // Unlike S3Test's version, omits the epoch record, which a background thread reads every second.
+  template <typename Operation>
+  uint64_t count_requests(Operation operation) {
+    const auto requests = std::make_shared<std::atomic<uint64_t>>(0);
+    proxy.set_handler([requests](const ProxyRequest& request) {
+      if (!request.target.contains(".ragfs-s3-epoch")) ++*requests;
+      return ProxyAction();
+    });
+    operation();
+    proxy.set_handler({});
+    return *requests;
+  }
+
   // Searches for "needle", expects `expected` matches and returns the number of requests. `max_matches == 0` is
   // unlimited.
   uint64_t count_grep_requests(const std::string& path, uint64_t expected, uint64_t max_matches = 0) {
