@@ -74,11 +74,14 @@ const Section& negative_fields() {
 
 const Section& prefetch_fields() {
   static const Section spec{
-      "Background reads of objects that are likely to be requested next: the abstracts below a listed directory, the "
-      "files after two sequential reads, the files named in an overview, and the hot keys of a subtree that comes into "
-      "use.",
+      "Background reads of objects that are likely to be requested next: the abstracts below a listed directory or "
+      "tree, the files after two sequential reads, the files named in an overview, and the hot keys of a subtree that "
+      "comes into use.",
       {
-          field("enabled", &PrefetchSection::enabled).help("Enable prefetching."),
+          field("enabled", &PrefetchSection::enabled)
+              .help(
+                  "`true`: all of these reads, on all mounts. `false`: none. Unset: only the abstracts, only on S3 and "
+                  "database servers, and not in a single CLI command."),
           field("concurrency", &PrefetchSection::concurrency)
               .help("Maximum number of concurrent prefetch reads.")
               .range(1, 64),
