@@ -371,8 +371,9 @@ class Store:
                 queued = [i for i in pending if codes[i] == HAS_TASK]
                 self.force_remove([items.keys[i] for i in queued])
                 self.upsert(items, queued, config, codes)
-                # These codes mean that nothing was stored, so a retry cannot apply the put twice.
-                pending = [i for i in pending if codes[i] in (NO_SPACE, NO_TRANSFER) or codes[i] in BUSY]
+                # These codes mean that nothing was stored, so a retry cannot apply the put twice. NOT_FOUND: a
+                # concurrent put or erase of the key has discarded the unfinished object.
+                pending = [i for i in pending if codes[i] in (NO_SPACE, NO_TRANSFER, NOT_FOUND) or codes[i] in BUSY]
                 if not pending or time.monotonic() + RETRY_S > deadline:
                     break
                 time.sleep(RETRY_S)
