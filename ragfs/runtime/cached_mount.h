@@ -59,6 +59,9 @@ class CachedMount final : public FileSystem {
                             WriteFlag flag) override {
     return cache().write(ctx, path, data, offset, flag);
   }
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
+    return cache().write_from(ctx, path, source, flag);
+  }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override {
     return cache().compare_and_write(ctx, path, expected, replacement);
