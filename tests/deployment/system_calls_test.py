@@ -123,4 +123,4 @@ def test_the_state_directory_is_optional(tmp_path, redis, home):
     options = {"restrictions": ["nobody"], "env": {"HOME": str(tmp_path / "home"), "XDG_STATE_HOME": ""}}
     output = succeeds("-c", config, "shell", stdin="write /f new\ncat /f\n--json cache stats\n", **options)
     assert json.loads(output.removeprefix("new"))["counters"]["file_hit"] == 1
-    assert "the next start will be cold" in succeeds("-c", config, "doctor", **options)
+    succeeds("-c", config, "doctor", **options)

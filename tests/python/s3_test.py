@@ -69,7 +69,10 @@ def test_s3fs_is_compatible_with_upstream(upstream_module, minio):
         parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": prefix,
                       "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
         assert call("write", parameters, writer) == s3_expected.tree(), f"{prefix}, by the writer"
-        assert call("read", parameters, reader) == s3_expected.tree(), f"{prefix}, by the other"
+        found = call("read", parameters, reader)
+        if reader == upstream_module:
+            del found["/local/.ragfs-s3-epoch"]  # upstream does not hide the epoch record
+        assert found == s3_expected.tree(), f"{prefix}, by the other"
 
 
 @pytest.mark.parametrize("locks", ["filesystem", "memory"])

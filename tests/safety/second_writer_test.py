@@ -260,4 +260,4 @@ def test_a_writer_is_seen_through_a_bind_mount(tmp_path, data, source, path):
     with serve(config(tmp_path / "server.yaml", local(data))) as server:
         assert_seen(server, "--root", target, path=path, env=NO_HOME, prefix=bind)
     with serve(config(tmp_path / "server.yaml", local(target)), prefix=bind) as server:
-        assert_seen(server, "--root", data, env=NO_HOME)
+        assert_seen(server, "--root", data, served=path, env=NO_HOME)
