@@ -85,7 +85,7 @@ ragfs_engine_plugin(mooncake_tested ../plugins/mooncake/mooncake_engine.cc)
 target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
 
 add_custom_target(core_tests)
-add_dependencies(core_tests cache_test coherence_test store_test)
+add_dependencies(core_tests cache_test coherence_test coordination_test store_test)
 
 # pytest lists its cases at build time, like the GoogleTest programs.
 get_directory_property(Python_EXECUTABLE DIRECTORY ${PROJECT_SOURCE_DIR}/python DEFINITION Python_EXECUTABLE)

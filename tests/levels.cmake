@@ -26,7 +26,7 @@ set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryL
            "^engines[.]CaseC08[.]FallsBackToSocket")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
-set(core "^(cache|coherence|store)[.]")
+set(core "^(cache|coherence|coordination|store)[.]")
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
 
