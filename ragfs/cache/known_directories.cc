@@ -23,7 +23,7 @@ KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shar
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const MountPath directory(mount_, path);
   return directory.at.is_current() && directory.at.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
-         MountPath(mount_, entry.witness).at.check_path(entry.witness_stamp) == Freshness::valid &&
+         MountPath(mount_, entry.known_path).at.check_path(entry.known_path_stamp) == Freshness::valid &&
          !clock_.has_age(entry.time_ns, mount_.max_age_ns()) && !mount_.root_moved();
 }
 
@@ -52,8 +52,8 @@ void KnownDirectories::on_written(PathView path, Stamp commit) {
     const MutexLock lock(shard.mutex);
     const auto found = shard.entries.find(dir.text());
     if (found == shard.entries.end()) continue;
-    found->second.witness = Path(path);
-    found->second.witness_stamp = commit;
+    found->second.known_path = Path(path);
+    found->second.known_path_stamp = commit;
   }
 }
 

@@ -3,9 +3,9 @@
 // In such a store, every mutation invalidates the listings of all its ancestors, so a writer cannot use them. An entry
 // of this table instead consists of two facts, each with a stamp that is validated against the invalidation log:
 // - The path is a directory. This ends with a mutation of that path or of an enclosing subtree.
-// - A "witness" at or below the path exists, so the directory has not disappeared with its last key. This ends with a
-//   mutation of the witness, of anything below it, or of an enclosing subtree.
-// The first witness is the directory itself. Each file or directory that this process creates below it becomes the
+// - A "known path" at or below the path exists, so the directory has not disappeared with its last key. This ends
+//   with a mutation of the known path, of anything below it, or of an enclosing subtree.
+// The first known path is the directory itself. Each file or directory that this process creates below it becomes the
 // next one. That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
 // Bounds: 8,192 entries; a full shard is cleared.
 // Thread-safety: all methods may be called from any thread. None of them waits for I/O.
@@ -42,8 +42,8 @@ class KnownDirectories {
   struct Entry {
     Stamp stamp;
     int64_t time_ns;
-    Path witness;
-    Stamp witness_stamp;
+    Path known_path;
+    Stamp known_path_stamp;
   };
   struct Shard {
     Mutex mutex;

@@ -70,8 +70,8 @@ class WritePath::Write {
   R run(std::span<const Change> changes, const Call& call_backend) {
     // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
     constexpr bool kWritesFiles = std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>;
-    const bool is_witness = writes_.directories_.is_enabled() && (kWritesFiles || changes.front().is_mkdir);
-    if (const Result<void> begun = begin(changes, is_witness); !begun) {
+    const bool proves_existence = writes_.directories_.is_enabled() && (kWritesFiles || changes.front().is_mkdir);
+    if (const Result<void> begun = begin(changes, proves_existence); !begun) {
       return fail_all<R>(changes.size(), begun.error());
     }
 
@@ -100,7 +100,7 @@ class WritePath::Write {
 
     // Step 4: store the new contents and delete the other entries.
     for (size_t i = 0; i < results.size(); ++i) {
-      if (is_witness && results[i].has_value() && !aliased && !late) add_witness(changes[i], began_ns);
+      if (proves_existence && results[i].has_value() && !aliased && !late) add_known_path(changes[i], began_ns);
     }
     if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
       for (auto& one : results) {
@@ -128,7 +128,7 @@ class WritePath::Write {
     return mutation_->lock(deadline);
   }
 
-  Result<void> begin(std::span<const Change> changes, bool is_witness) {
+  Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
     if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
     // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
@@ -138,11 +138,11 @@ class WritePath::Write {
       if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
-    return mutation_->begin(has_content || is_witness, deadline);
+    return mutation_->begin(has_content || proves_existence, deadline);
   }
 
   // Tells KnownDirectories that the changed path exists.
-  void add_witness(const Change& change, int64_t began_ns) {
+  void add_known_path(const Change& change, int64_t began_ns) {
     const std::optional<Stamp> commit = mutation_->undisturbed_commit();
     if (!commit) return;
     if (change.is_mkdir) return writes_.directories_.on_mkdir(change.target->path, *commit, began_ns);
