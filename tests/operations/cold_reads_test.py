@@ -12,6 +12,8 @@ from recording_proxy import RecordingProxy
 from roots import make_tree, minio, ragfs, ragfs_json, s3_root, serving  # noqa: F401: fixtures
 from support import BUILD, wait_until
 
+pytestmark = pytest.mark.integration
+
 
 class RequestLog(list):
     """Calls `hold` with each request's method and path before the proxy forwards it."""
