@@ -80,7 +80,7 @@ ragfs_library(runtime ragfs/runtime PROFILE cold
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
                    ragfs_providers_dynamic PkgConfig::PROMETHEUS)
-ragfs_embed_text(ragfs_runtime docs/metrics.md ragfs/runtime/metrics_page.h ragfs::metrics_reference)
+ragfs_embed_text(ragfs_runtime docs/reference/metrics.md ragfs/runtime/metrics_page.h ragfs::metrics_reference)
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)

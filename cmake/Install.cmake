@@ -1,4 +1,4 @@
-# Install rules (docs/building.md). Plugins are installed by plugins/CMakeLists.txt.
+# Install rules (docs/getting-started/building.md). Plugins are installed by plugins/CMakeLists.txt.
 
 # Builds the mandatory files of an installation. The plugins are dependencies of their host.
 add_custom_target(ragfs_programs ALL)
@@ -7,7 +7,7 @@ add_dependencies(ragfs_programs ragfs ragfs-engine-host)
 install(TARGETS ragfs)
 install(TARGETS ragfs_openviking OPTIONAL)  # optional because ./run does not build it
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
-install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+install(FILES docs/reference/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
 # deploy/README.md describes these files. systemd reads lib/ even on systems whose libraries are in another directory.
 install(FILES deploy/alerts.yml deploy/dashboard.json DESTINATION ${CMAKE_INSTALL_DATADIR}/ragfs)
@@ -17,7 +17,7 @@ if(RAGFS_HAVE_SERVER)
   install(FILES deploy/sysusers.conf DESTINATION lib/sysusers.d RENAME ragfs.conf)
 endif()
 
-# The library and its CMake package (docs/embedding.md). ./run does not build the library either.
+# The library and its CMake package (docs/guides/embedding.md). ./run does not build the library either.
 include(CMakePackageConfigHelpers)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/ragfs)
 set(version_file ${PROJECT_BINARY_DIR}/generated/ragfsConfigVersion.cmake)

@@ -1,4 +1,5 @@
-# Functions that define the project's libraries. docs/building.md explains how they keep the build short.
+# Functions that define the project's libraries. docs/getting-started/building.md explains how they keep the build
+# short.
 
 if(NOT DEFINED CMAKE_UNITY_BUILD)
   set(CMAKE_UNITY_BUILD ON)

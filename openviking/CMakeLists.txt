@@ -1,11 +1,11 @@
-# The parts of the Python module that do not depend on Python (docs/python.md).
+# The parts of the Python module that do not depend on Python (docs/guides/openviking.md).
 ragfs_library(openviking_client "openviking/client;openviking/snapshots" DEPS ragfs_runtime)
 file(GLOB snapshot_sources snapshots/*.cc)
 ragfs_only_with(GIT ragfs_openviking_client SOURCES ${snapshot_sources} DEPS PkgConfig::GIT2 PkgConfig::ZLIB)
 ragfs_only_with(S3 ragfs_openviking_client SOURCES snapshots/s3_git_storage.cc)
 ragfs_only_with(SERVER ragfs_openviking_client SOURCES client/metrics_endpoint.cc DEPS PkgConfig::PROMETHEUS_PULL)
 
-# The cache provider that an unmodified OpenViking loads (docs/openviking.md). It exports one symbol.
+# The cache provider that an unmodified OpenViking loads (docs/guides/provider-library.md). It exports one symbol.
 add_library(ragfs_openviking_provider STATIC provider/list_value.cc provider/open_commands.cc
             provider/provider_commands.cc provider/redis_commands.cc)
 target_link_libraries(ragfs_openviking_provider PUBLIC ragfs_runtime)

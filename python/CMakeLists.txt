@@ -1,4 +1,4 @@
-# The module ragfs_python (docs/python.md).
+# The module ragfs_python (docs/guides/openviking.md).
 set(Python_FIND_STRATEGY LOCATION)
 if(EXISTS /usr/bin/python3 AND NOT DEFINED Python_EXECUTABLE AND NOT RAGFS_WHEEL)
   set(Python_EXECUTABLE /usr/bin/python3)  # the interpreter that the packages' headers belong to

@@ -1,4 +1,4 @@
-// The module ragfs_python: a drop-in replacement for OpenViking's module of that name (docs/python.md).
+// The module ragfs_python: a drop-in replacement for OpenViking's module of that name (docs/guides/openviking.md).
 #include <fmt/format.h>
 #include <pybind11/pybind11.h>
 #include <string.h>

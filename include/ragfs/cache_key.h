@@ -3,7 +3,7 @@
 // A key has at most 128 characters of [A-Za-z0-9:_-], which is openYuanrong's limit. The keys of files and listings are
 // "file:{namespace}:{account}:{hash}" and "dir:...", where the hash is XXH3-128 of the backend identity and the path.
 // That field of the text is distinct from the 64-bit hash(), which is meant for in-memory tables.
-// docs/formats.md lists all key formats. Providers should treat keys as opaque.
+// docs/internals/formats.md lists all key formats. Providers should treat keys as opaque.
 // Thread safety: a value type that owns its text and never allocates.
 #pragma once
 

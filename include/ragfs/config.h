@@ -1,8 +1,8 @@
 // Config: all settings of a RAGFS process, with their defaults.
 //
-// Fields mirror the keys of the configuration file; docs/config.md gives the meaning and the valid range of each.
-// A name ends in its unit. A file never contains secrets: a field *_env names an environment variable that holds the
-// secret, and *_file names a file. Set at most one of the two.
+// Fields mirror the keys of the configuration file; docs/reference/config.md gives the meaning and the valid range of
+// each. A name ends in its unit. A file never contains secrets: a field *_env names an environment variable that holds
+// the secret, and *_file names a file. Set at most one of the two.
 // Thread safety: value types.
 #pragma once
 
@@ -19,7 +19,7 @@ namespace ragfs {
 
 class CacheProvider;
 
-// The bucket of an s3fs mount (docs/s3.md). Names and defaults match upstream RAGFS.
+// The bucket of an s3fs mount (docs/guides/s3.md). Names and defaults match upstream RAGFS.
 struct S3Section {
   std::string bucket;
   std::string region;    // "" = from the environment or the profile, else us-east-1
@@ -50,7 +50,7 @@ struct S3Section {
   friend bool operator==(const S3Section&, const S3Section&) = default;
 };
 
-// The database of a sqlfs mount (docs/sql.md). Names match upstream RAGFS.
+// The database of a sqlfs mount (docs/guides/sql.md). Names match upstream RAGFS.
 struct SqlSection {
   std::string backend = "sqlite";
   std::string db_path;  // sqlite: the file; "" = in memory
@@ -72,7 +72,7 @@ struct SqlSection {
   friend bool operator==(const SqlSection&, const SqlSection&) = default;
 };
 
-// The message store of a queuefs mount (docs/sql.md).
+// The message store of a queuefs mount (docs/guides/sql.md).
 struct QueueSection {
   bool in_redis = false;  // use the server CacheConfig::redis and the namespace CacheConfig::name_space
   std::string db_path;    // "" = in memory
@@ -127,7 +127,7 @@ struct PrefetchSection {
   uint64_t bytes_per_second = 32ULL << 20;
 };
 
-// The disk tier of the embedded provider (docs/store.md).
+// The disk tier of the embedded provider (docs/guides/disk-cache.md).
 struct DiskSection {
   std::vector<std::string> directories;  // one per disk; empty = no disk tier
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
@@ -155,7 +155,7 @@ struct EmbeddedSection {
   uint64_t effective_dram_bytes(uint64_t limit_bytes) const;
 };
 
-// The Redis provider (docs/redis.md).
+// The Redis provider (docs/guides/redis.md).
 struct RedisSection {
   std::string mode = "standalone";
   std::vector<std::string> endpoints = {"redis://127.0.0.1:6379"};
@@ -189,7 +189,7 @@ struct RedisSection {
   bool tls_insecure_skip_verify = false;
 };
 
-// How processes on several hosts announce their mutations to each other (docs/consistency.md).
+// How processes on several hosts announce their mutations to each other (docs/internals/consistency.md).
 struct CoordinationSection {
   // The server of the invalidation log. Only the fields that describe a connection are used. Without endpoints,
   // CacheConfig::redis is used if the provider is redis.
@@ -198,7 +198,7 @@ struct CoordinationSection {
   bool single_host = false;  // cache fully even if the backend cannot store the epoch record
 };
 
-// The Mooncake provider (docs/engines.md).
+// The Mooncake provider (docs/guides/engines.md).
 struct MooncakeSection {
   std::string client = "wheel";       // wheel (the Python package), library (libmooncake_store)
   std::string isolation = "process";  // where the client runs: process (a separate host process), in_process
@@ -217,7 +217,7 @@ struct MooncakeSection {
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
-// The openYuanrong provider (docs/engines.md).
+// The openYuanrong provider (docs/guides/engines.md).
 struct YuanrongSection {
   std::string host = "127.0.0.1";
   int64_t port = 31501;
@@ -238,7 +238,7 @@ struct YuanrongSection {
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
-// A library with OpenViking's provider interface (docs/openviking.md).
+// A library with OpenViking's provider interface (docs/guides/provider-library.md).
 struct DynamicSection {
   std::string library;
   std::string params_file;   // a JSON object for the library; "" = none

@@ -1,4 +1,4 @@
-// Ragfs: the entry point for programs that embed RAGFS (docs/embedding.md).
+// Ragfs: the entry point for programs that embed RAGFS (docs/guides/embedding.md).
 //
 // Opens the configured mounts, with the cache and path locks in front of them, as one FileSystem. This header includes
 // the whole public C++ API.
@@ -22,7 +22,7 @@ class Instance;
 
 class Ragfs {
  public:
-  // Reads a YAML configuration file (docs/config.md) or OpenViking's ov.conf.
+  // Reads a YAML configuration file (docs/reference/config.md) or OpenViking's ov.conf.
   // Errors: config, with one line for each problem.
   static Result<Config> read_config(const std::string& file);
 

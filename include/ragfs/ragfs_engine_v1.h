@@ -1,4 +1,4 @@
-// ragfs_engine_v1: the C interface between RAGFS and the client SDK of a key-value engine (docs/engines.md).
+// ragfs_engine_v1: the C interface between RAGFS and the client SDK of a key-value engine (docs/guides/engines.md).
 //
 // A plugin is a shared library that exports one function, ragfs_engine_v1_get(), which returns a constant table. RAGFS
 // loads the plugin in a separate process, `ragfs-engine-host PLUGIN.so` (isolation: process), or in its own process

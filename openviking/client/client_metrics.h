@@ -1,4 +1,4 @@
-// The Prometheus metrics of the Python module (docs/metrics.md).
+// The Prometheus metrics of the Python module (docs/reference/metrics.md).
 // Thread-safety: may be called from any thread.
 #pragma once
 

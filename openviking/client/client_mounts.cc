@@ -16,8 +16,8 @@
 namespace ragfs::openviking {
 namespace {
 
-// The guard file, at the root of a backend, shows whether the storage is encrypted (docs/formats.md). An empty one
-// means that it is not. Creates an empty one if there is none, as upstream does.
+// The guard file, at the root of a backend, shows whether the storage is encrypted (docs/internals/formats.md). An
+// empty one means that it is not. Creates an empty one if there is none, as upstream does.
 // The file is optional, so a process that may only read continues without it. Invalid credentials are an error.
 Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();

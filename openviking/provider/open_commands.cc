@@ -34,8 +34,10 @@ Result<void> reject_unused_parameters(const Config& config) {
                                       key.starts_with("redis.wait_");
     if (key == "provider" || key == "operation_timeout_ms") continue;
     if (key.starts_with(cache.provider + ".") && !is_coherence_setting) continue;
-    return fail(ErrorCode::config,
-                fmt::format("cache.params: {} has no effect in this library; remove it (docs/openviking.md)", key));
+    return fail(
+        ErrorCode::config,
+        fmt::format("cache.params: {} has no effect in this library; remove it (docs/guides/provider-library.md)",
+                    key));
   }
   return {};
 }

@@ -1,8 +1,8 @@
 // open_commands(): opens the cache provider that `cache.params` in ov.conf describes.
 //
 // The parameter `library` is the path from which OpenViking loads this library. The other parameters are keys of
-// storage.agfs.cache (docs/config.md), such as "provider", "embedded" and "redis". The default is the embedded provider
-// with 256 MiB of memory.
+// storage.agfs.cache (docs/reference/config.md), such as "provider", "embedded" and "redis". The default is the
+// embedded provider with 256 MiB of memory.
 // Thread-safety: any thread may call it.
 #pragma once
 

@@ -1,8 +1,9 @@
 // GitStorage: holds the git objects and refs of one account, in a local directory or in S3.
 //
-// Both use upstream's layout (docs/formats.md). Only an object or a ref that is known not to exist is reported as
-// missing. Every other failure is a RuntimeError. Errors are named after the Python exceptions that they become.
-// Thread-safety: use an object from one thread only. Several objects, also in different processes, may share the data.
+// Both use upstream's layout (docs/internals/formats.md). Only an object or a ref that is known not to exist is
+// reported as missing. Every other failure is a RuntimeError. Errors are named after the Python exceptions that they
+// become. Thread-safety: use an object from one thread only. Several objects, also in different processes, may share
+// the data.
 #pragma once
 
 #include <cstdint>

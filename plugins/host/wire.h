@@ -1,4 +1,5 @@
-// Encodes and decodes the frames between the engine provider and an engine host (docs/formats.md, "Engine frames").
+// Encodes and decodes the frames between the engine provider and an engine host (docs/internals/formats.md, "Engine
+// frames").
 //
 // A frame is one SOCK_SEQPACKET packet: a 48-byte header and a body. A request carries items and their keys; a reply
 // carries results and a message. Values are not sent: they are in shared memory (the arena), at the items' offsets.

@@ -2,7 +2,8 @@
 """The engine host for Mooncake. It replaces ragfs-engine-host and serves the store of mooncake_adapter.py.
 
 RAGFS starts it with a socket as descriptor 3 and the shared memory for values (the arena) as descriptor 4. The protocol
-is in docs/formats.md, "Engine frames". One thread at a time reads all queued frames and combines their gets into one
+is in docs/internals/formats.md, "Engine frames".
+One thread at a time reads all queued frames and combines their gets into one
 call. If that thread stays in the store's client for long, another thread takes over reading.
 
 mooncake_adapter.py defines Mooncake's terms, such as master and segment.

@@ -1,4 +1,4 @@
-"""Makes OpenViking answer memory hits on its event loops (docs/python.md).
+"""Makes OpenViking answer memory hits on its event loops (docs/guides/openviking.md).
 
 OpenViking passes its file system calls to AsyncAGFSClient.run(), which always uses a thread. install() wraps that
 method. Every call that is not a hit still goes through OpenViking's code.

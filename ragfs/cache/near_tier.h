@@ -1,4 +1,4 @@
-// NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/design.md 3.7).
+// NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/internals/design.md 3.7).
 //
 // It stores the same envelopes as the provider, so the same validation applies. This class only stores and counts:
 // CacheReader validates the entries and CacheWriter deletes them.

@@ -240,19 +240,20 @@ class CommandLine {
                 "examples:\n  ragfs -c ragfs.yaml config show", [this] { return run_config_show(session_); });
     add_command(*config, "schema", "print the JSON Schema of the configuration, for editors",
                 "examples:\n  ragfs config schema > ragfs.schema.json", [this] { return run_config_schema(session_); });
-    add_command(*config, "keys", "print all keys as a table, as in docs/config.md",
+    add_command(*config, "keys", "print all keys as a table, as in docs/reference/config.md",
                 "examples:\n  ragfs config keys\nWith --json, prints the schema.",
                 [this] { return run_config_keys(session_); });
   }
 
   void add_other_commands() {
-    auto* serve = add_command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C; SIGHUP reloads",
-                              "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
-                              "docs/http.md describes the API. A non-loopback address requires tokens and TLS.",
-                              [this] {
-                                if constexpr (feature::kServer.built) return run_serve(session_, serve_);
-                                return report_no_server_support("serve");
-                              });
+    auto* serve =
+        add_command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C; SIGHUP reloads",
+                    "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
+                    "docs/reference/http.md describes the API. A non-loopback address requires tokens and TLS.",
+                    [this] {
+                      if constexpr (feature::kServer.built) return run_serve(session_, serve_);
+                      return report_no_server_support("serve");
+                    });
     serve->add_option("--address", serve_.address, "listen address; overrides server.address")->type_name("HOST:PORT");
     serve->add_option("--access-log", serve_.access_log, "log each request; - means standard error")->type_name("FILE");
     serve->add_option("--log-format", session_.options().log_format, "text or json; overrides log.format")

@@ -172,7 +172,7 @@ struct ServeOptions {
 ExitCode run_serve(Session& session, const ServeOptions& options);
 
 ExitCode run_version(Session& session);
-// Prints the generated part of docs/cli.md, or with the format "man" the man page docs/ragfs.1.
+// Prints the generated part of docs/reference/cli.md, or with the format "man" the man page docs/reference/ragfs.1.
 ExitCode run_page(Session& session, const std::string& format);
 // `shell` is bash, zsh or fish.
 ExitCode run_completion(Session& session, const std::string& shell);

@@ -1,5 +1,5 @@
-// Builds the configuration that --root and the --cache options describe, so that no file is needed (docs/cli.md).
-// Thread safety: reads the environment, and has no other state.
+// Builds the configuration that --root and the --cache options describe, so that no file is needed
+// (docs/reference/cli.md). Thread safety: reads the environment, and has no other state.
 #pragma once
 
 #include <cstdint>

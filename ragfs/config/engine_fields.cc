@@ -15,7 +15,7 @@ constexpr const char* kIsolationHelp =
 
 const Section& mooncake_fields() {
   static const Section spec{
-      "Provider `mooncake`: a Mooncake Store (docs/engines.md).",
+      "Provider `mooncake`: a Mooncake Store (docs/guides/mooncake.md).",
       {
           field("client", &MooncakeSection::client)
               .help("`wheel`: the client from the Python package. `library`: the plugin linked with libmooncake_store, "
@@ -87,7 +87,7 @@ std::vector<Field> yuanrong_auth_fields() {
 const Section& yuanrong_fields() {
   static const Section spec = [] {
     Section s;
-    s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/engines.md).";
+    s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/guides/yuanrong.md).";
     s.fields = {
         field("host", &YuanrongSection::host).help("Address of the worker.").not_empty(),
         field("port", &YuanrongSection::port).help("Port of the worker.").range(1, 65535),
@@ -125,7 +125,8 @@ const Section& yuanrong_fields() {
 
 const Section& dynamic_fields() {
   static const Section spec{
-      "Provider `dynamic`: a library that was written for OpenViking's provider of that name (docs/openviking.md).",
+      "Provider `dynamic`: a library that was written for OpenViking's provider of that name "
+      "(docs/guides/provider-library.md).",
       {
           field("library", &DynamicSection::library).help("The shared library.").is_host_path(),
           field("params_file", &DynamicSection::params_file)

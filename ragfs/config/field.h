@@ -1,8 +1,8 @@
 // Field and Section: the table that describes every configuration key.
 //
-// The parser, the JSON Schema, `ragfs config show` and docs/config.md all use this table (fields.cc), so they cannot
-// disagree. A Field has a name, a type, limits, a description, and accessors for its member of a config struct. Rules
-// that involve several fields belong in Config::validate().
+// The parser, the JSON Schema, `ragfs config show` and docs/reference/config.md all use this table (fields.cc), so they
+// cannot disagree. A Field has a name, a type, limits, a description, and accessors for its member of a config struct.
+// Rules that involve several fields belong in Config::validate().
 // Thread safety: immutable after construction.
 #pragma once
 

@@ -1,5 +1,5 @@
-// Formats configuration values as text, for `ragfs config show`, for docs/config.md, and for comparing configurations
-// field by field. A Field describes one configuration key, and a Section a group of keys (field.h).
+// Formats configuration values as text, for `ragfs config show`, for docs/reference/config.md, and for comparing
+// configurations field by field. A Field describes one configuration key, and a Section a group of keys (field.h).
 // Thread safety: pure functions.
 #pragma once
 
@@ -25,7 +25,7 @@ void visit_fields(const Section& section, const void* owner, const std::string& 
 std::string config_as_yaml(const Config& config);
 // Returns the configuration as JSON, including inapplicable keys.
 std::string config_as_json(const Config& config);
-// Returns the generated part of docs/config.md: one table of keys per section.
+// Returns the generated part of docs/reference/config.md: one table of keys per section.
 std::string config_as_markdown();
 
 }  // namespace ragfs

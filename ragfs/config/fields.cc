@@ -283,7 +283,7 @@ const Section& coordination_redis_fields() {
 const Section& coordination_fields() {
   static const Section spec{
       "How processes on several hosts announce their mutations of an S3, PostgreSQL or MariaDB tree to each other "
-      "(docs/consistency.md). It also applies while the cache is off. Processes on one host need no settings.",
+      "(docs/internals/consistency.md). It also applies while the cache is off. One host needs no settings.",
       {
           field("read_lease_ms", &CoordinationSection::read_lease_ms)
               .help("How long one poll of the log in Redis covers reads. Every write lasts at least this long. It "
@@ -529,7 +529,7 @@ const Section& server_fields() {
             .help("Reject every request that changes files, queues, mounts or the cache, regardless of its token."),
         field("tokens_env", &ServerConfig::tokens_env)
             .is_reloadable()
-            .help("Name of the environment variable that holds the bearer tokens. docs/http.md describes the format."),
+            .help("Name of the environment variable that holds the bearer tokens (docs/reference/http.md)."),
         field("tokens_file", &ServerConfig::tokens_file)
             .is_reloadable()
             .help("File that holds the bearer tokens.")

@@ -6,7 +6,7 @@ namespace ragfs {
 
 const Section& s3_fields() {
   static const Section spec{
-      "s3fs: the bucket that stores the files, and how to connect to it (docs/s3.md).",
+      "s3fs: the bucket that stores the files, and how to connect to it (docs/guides/s3.md).",
       {
           field("bucket", &S3Section::bucket).help("Name of the bucket. It must exist."),
           field("region", &S3Section::region)
@@ -19,7 +19,7 @@ const Section& s3_fields() {
               .help("Profile in the AWS credentials files; empty: credentials from the environment, then from "
                     "`$AWS_PROFILE`."),
           field("access_key_id", &S3Section::access_key_id)
-              .help("Access key ID; empty: the standard AWS sources (docs/s3.md)."),
+              .help("Access key ID; empty: the standard AWS sources (docs/guides/s3.md)."),
           field("secret_access_key_env", &S3Section::secret_access_key_env)
               .help("Name of the environment variable that holds the secret access key."),
           field("secret_access_key_file", &S3Section::secret_access_key_file)

@@ -56,7 +56,7 @@ TEST(ConfigSchema, HasExactlyTheKeysOfTheParser) {
 }
 
 TEST(ConfigPage, CheckedInPageIsUpToDate) {
-  const std::string page = read_source_file("docs/config.md");
+  const std::string page = read_source_file("docs/reference/config.md");
   const std::string marker = "<!-- keys: made by `ragfs config keys` -->\n";
   const size_t pos = page.find(marker);
   ASSERT_NE(pos, std::string::npos);

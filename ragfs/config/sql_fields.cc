@@ -13,7 +13,7 @@ constexpr const char* kBusyTimeoutHelp =
 
 const Section& sql_fields() {
   static const Section spec{
-      "sqlfs: the database that holds the files (docs/sql.md).",
+      "sqlfs: the database that holds the files (docs/guides/sql.md).",
       {
           field("backend", &SqlSection::backend)
               .help("Database type. Use mariadb for MySQL and TiDB too.")
@@ -57,7 +57,7 @@ const Section& sql_fields() {
 
 const Section& queue_fields() {
   static const Section spec{
-      "queuefs: where messages are stored (docs/sql.md).",
+      "queuefs: where messages are stored (docs/guides/sql.md).",
       {
           field("in_redis", &QueueSection::in_redis)
               .help("Store messages in the server of `storage.agfs.cache.redis`, in the format of upstream RAGFS. All "

@@ -1,4 +1,4 @@
-// OVE1, OpenViking's format for an encrypted ("sealed") file. docs/formats.md gives the layout.
+// OVE1, OpenViking's format for an encrypted ("sealed") file. docs/internals/formats.md gives the layout.
 //
 // It uses envelope encryption: the content is encrypted with a random per-file key, and that key is encrypted with the
 // account's key. Both steps use AES-256-GCM, so a modified or truncated file and a wrong key are detected.

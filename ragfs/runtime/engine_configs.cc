@@ -30,8 +30,9 @@ std::string find_installed_file(const std::string& name) {
   return {};
 }
 
-std::unexpected<Error> missing_engine_file(std::string_view provider, std::string_view file,
-                                           std::string_view advice = "see the install layout in docs/building.md") {
+std::unexpected<Error> missing_engine_file(
+    std::string_view provider, std::string_view file,
+    std::string_view advice = "see the install layout in docs/getting-started/building.md") {
   return fail(ErrorCode::config,
               fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
 }
@@ -46,7 +47,7 @@ Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolati
   config.in_process = isolation == "in_process";
   if (config.plugin.empty()) {
     return missing_engine_file(config.name, file,
-                               fmt::format("rebuild with -D{}=ON (docs/engines.md)",
+                               fmt::format("rebuild with -D{}=ON (docs/guides/engines.md)",
                                            config.name == "mooncake" ? "RAGFS_WITH_MOONCAKE" : "RAGFS_WITH_YUANRONG"));
   }
   if (host.empty() && !config.in_process) return missing_engine_file(config.name, "ragfs-engine-host");

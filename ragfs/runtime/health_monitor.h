@@ -2,7 +2,7 @@
 //
 // Each component has its own HealthProbe. A probe goes to the storage, past the cache, and its result never affects
 // other calls. A background thread starts the probes that are due, and compares the states with those that it logged
-// last. Disks are only reported, because the store detects and logs their failures (docs/store.md).
+// last. Disks are only reported, because the store detects and logs their failures (docs/guides/disk-cache.md).
 // Thread-safety: all methods may be called from any thread. A child of fork() has no background thread, but can call
 // report() and check_now().
 #pragma once

@@ -1,4 +1,4 @@
-// HealthReport: the state of each mount, cache provider and cache disk of an Instance (docs/operations.md).
+// HealthReport: the state of each mount, cache provider and cache disk of an Instance (docs/operations/monitoring.md).
 //
 // Thread-safety: value types and pure functions.
 #pragma once

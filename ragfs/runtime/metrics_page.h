@@ -1,8 +1,8 @@
 // MetricsPage: a snapshot of metric families, serialized by prometheus-cpp.
 //
 // Used for /metrics of the HTTP server and of the Python module. The counters stay with their owners, so the hot path
-// never calls prometheus-cpp. The HELP text of a family is its row in docs/metrics.md, so a new family needs a row.
-// Thread-safety: not synchronized.
+// never calls prometheus-cpp. The HELP text of a family is its row in docs/reference/metrics.md, so a new family needs
+// a row. Thread-safety: not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -22,7 +22,7 @@ struct MetricFamily;
 
 namespace ragfs {
 
-// The text of docs/metrics.md. CMake generates the definition (cmake/Targets.cmake).
+// The text of docs/reference/metrics.md. CMake generates the definition (cmake/Targets.cmake).
 std::string_view metrics_reference();
 
 class MetricsPage {

@@ -1,7 +1,7 @@
 // Caller and TokenSet: the identity behind a request, and the bearer tokens that establish it.
 //
-// Only the SHA-256 of a token is kept, and a lookup compares all digests in constant time. docs/http.md defines the
-// token syntax.
+// Only the SHA-256 of a token is kept, and a lookup compares all digests in constant time. docs/reference/http.md
+// defines the token syntax.
 // Thread-safety: const methods may be called from any thread.
 #pragma once
 

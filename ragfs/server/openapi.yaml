@@ -1,4 +1,5 @@
-# The HTTP API of `ragfs serve` (docs/http.md). This file is compiled into the server and served at /openapi.json.
+# The HTTP API of `ragfs serve` (docs/reference/http.md). This file is compiled into the server and served at
+# /openapi.json.
 #
 # The server rejects every parameter, header and JSON field that an operation does not list here. `x-scan` marks
 # operations whose cost grows with the size of the tree or file; the server limits how many run at the same time.

@@ -1,4 +1,5 @@
-// Regression tests for provider faults: rejected values, wrong values and outages (groups E and F in docs/cases.md).
+// Regression tests for provider faults: rejected values, wrong values and outages (groups E and F in
+// docs/internals/cases.md).
 #include <gtest/gtest.h>
 
 #include <atomic>

@@ -1,4 +1,5 @@
-// Regression tests for large directories, interrupted reads and partial removals (groups A and D in docs/cases.md).
+// Regression tests for large directories, interrupted reads and partial removals (groups A and D in
+// docs/internals/cases.md).
 #include <gtest/gtest.h>
 
 #include <set>

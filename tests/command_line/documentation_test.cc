@@ -50,14 +50,15 @@ Words split(const std::string& text) {
 }
 
 TEST(CommandPages, CheckedInPagesAreUpToDate) {
-  const std::string checked_in = read_source_file("docs/cli.md");
+  const std::string checked_in = read_source_file("docs/reference/cli.md");
   const std::string marker = "<!-- commands: made by `ragfs page markdown` -->\n";
   const size_t pos = checked_in.find(marker);
   ASSERT_NE(pos, std::string::npos);
   EXPECT_TRUE(checked_in.substr(pos + marker.size()) == generate_page("markdown"))
-      << "replace the text after the marker in docs/cli.md with the output of: build/debug/ragfs page markdown";
-  EXPECT_TRUE(read_source_file("docs/ragfs.1") == generate_page("man"))
-      << "run: build/debug/ragfs page man > docs/ragfs.1";
+      << "replace the text after the marker in docs/reference/cli.md with the output of: build/debug/ragfs page "
+         "markdown";
+  EXPECT_TRUE(read_source_file("docs/reference/ragfs.1") == generate_page("man"))
+      << "run: build/debug/ragfs page man > docs/reference/ragfs.1";
 }
 
 TEST(CommandPages, EveryCommandHasHelpWithExamples) {

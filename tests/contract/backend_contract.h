@@ -78,8 +78,8 @@ inline BackendHarness make_local_harness() {
   return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value()};
 }
 
-// s3fs leaves conflicts between files and directories to the store (docs/s3.md), so the contract needs a store that
-// detects them.
+// s3fs leaves conflicts between files and directories to the store (docs/guides/s3.md), so the contract needs a store
+// that detects them.
 inline BackendHarness make_s3_harness() {
   const s3_test::S3Server& server = s3_test::S3Server::shared();
   const std::shared_ptr<proxy_test::HttpProxy> proxy = server.hierarchical_proxy();
@@ -92,7 +92,7 @@ inline BackendHarness make_s3_harness() {
 inline BackendHarness make_seaweedfs_harness() {
   s3::S3Config config = s3_test::S3Server::shared(s3_test::S3Server::Kind::seaweedfs).fresh_config();
   config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
-  config.encoded_chars += '\\';      // as docs/s3.md advises
+  config.encoded_chars += '\\';      // as docs/guides/s3.md advises
   return {.dir = nullptr, .fs = s3::S3FileSystem::open(config).value()};
 }
 

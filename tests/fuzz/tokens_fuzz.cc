@@ -1,4 +1,4 @@
-// Compares TokenSet::parse with a second implementation of the grammar in docs/http.md, based on RE2.
+// Compares TokenSet::parse with a second implementation of the grammar in docs/reference/http.md, based on RE2.
 // Both must accept the same inputs and grant the same rights, and no other word of the input may authenticate.
 #include <re2/re2.h>
 

@@ -33,16 +33,16 @@ print(page())
 FAILURE_SERIES = {"ragfs_store_disk_fence_info", "ragfs_cache_provider_errors_total"}
 MOONCAKE_DISK_SERIES = {"ragfs_store_disk_unmount_pending", "ragfs_store_disk_unmount_failures_total"}
 IN_PROCESS_SERIES = {f"ragfs_cache_provider_{name}" for name in ("opens_total", "open_failures_total", "active_calls")}
-# Headings of docs/metrics.md.
+# Headings of docs/reference/metrics.md.
 COMMON_SECTIONS = {"Process", "File system calls", "HTTP server"}
 CACHE_SECTIONS = {"Cache metrics defined by the RFC", "Prefetching", "Other cache metrics"}
 ENGINE_SECTIONS = {*CACHE_SECTIONS, "Near cache", "Mooncake and openYuanrong"}
 
 
 def documented() -> dict[str, tuple[str, set[str], str]]:
-    """Returns the section, the labels and the text of each series in docs/metrics.md."""
+    """Returns the section, the labels and the text of each series in docs/reference/metrics.md."""
     found = {}
-    for section in (ROOT / "docs/metrics.md").read_text().split("\n## "):
+    for section in (ROOT / "docs/reference/metrics.md").read_text().split("\n## "):
         for name, labels, text in re.findall(r"^\| `(\w+)(?:{(.*?)})?` \| (.*?) \|", section, re.MULTILINE):
             assert name not in found, f"{name} has two rows"
             found[name] = (section.partition("\n")[0], set(re.findall(r"\w+", labels)), text.replace("`", ""))
@@ -60,7 +60,7 @@ def check_page(page: str) -> set[str]:
     rows = documented()
     helps = dict(re.findall(r"^# HELP (\w+) (.*)$", page, re.MULTILINE))
     names = {name for name in re.findall(r"^# TYPE (\w+)", page, re.MULTILINE) if not name.startswith("exposer_")}
-    assert sorted(names - rows.keys()) == [], "docs/metrics.md has no row for these series"
+    assert sorted(names - rows.keys()) == [], "docs/reference/metrics.md has no row for these series"
     assert {name: helps.get(name) for name in names} == {name: rows[name][2] for name in names}
     series = re.findall(r"^(?!exposer_)(\w+)({.*})? \S+$", page, re.MULTILINE)
     assert len(series) == len(set(series)), "a series is repeated"

@@ -1,4 +1,4 @@
-"""Uses libragfs.so of the existing build as another project would (docs/embedding.md)."""
+"""Uses libragfs.so of the existing build as another project would (docs/guides/embedding.md)."""
 
 import re
 import shlex

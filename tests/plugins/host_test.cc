@@ -165,7 +165,7 @@ TEST(EngineHost, RejectsOtherProtocolVersion) {
   EXPECT_NE(rejected.error().message.find("incompatible protocol version"), std::string::npos);
 }
 
-// The host is written in Python from docs/formats.md. It reports a value limit of 100 bytes.
+// The host is written in Python from docs/internals/formats.md. It reports a value limit of 100 bytes.
 TEST(EngineHost, RejectsEngineWithTinyValueLimit) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);

@@ -59,7 +59,7 @@ TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts) {
   EXPECT_EQ(describe(provider->get(key_of(2), soon())), "two");
 }
 
-// Many threads share one connection per node while slots migrate (cases F05 and F08 in docs/cases.md).
+// Many threads share one connection per node while slots migrate (cases F05 and F08 in docs/internals/cases.md).
 TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);

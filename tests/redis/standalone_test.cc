@@ -277,7 +277,7 @@ TEST(RedisAcl, DeniedKeyIsReported) {
   const auto provider = provider_for(config);
   const auto rejected = put(*provider, 1);
   ASSERT_FALSE(rejected);
-  EXPECT_NE(rejected.error().message.find("docs/redis.md"), std::string::npos) << rejected.error().message;
+  EXPECT_NE(rejected.error().message.find("docs/guides/redis.md"), std::string::npos) << rejected.error().message;
   EXPECT_EQ(provider->stats().read(redis::ReplyError::no_perm), 1u);
 }
 

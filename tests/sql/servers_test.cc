@@ -37,7 +37,7 @@ class SqlServers : public ::testing::TestWithParam<Database> {
   std::unique_ptr<SqlFileSystem> fs_;
 };
 
-// Regression suites, named after the reports in docs/cases.md.
+// Regression suites, named after the reports in docs/internals/cases.md.
 class CaseA38 : public SqlServers {};
 class CaseA44 : public SqlServers {};
 

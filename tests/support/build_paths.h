@@ -16,7 +16,7 @@ inline std::string built_program(std::string_view name) {
   return std::filesystem::read_symlink("/proc/self/exe").parent_path().parent_path() / name;
 }
 
-// Returns the path of a file or directory in the source tree, such as "docs/metrics.md".
+// Returns the path of a file or directory in the source tree, such as "docs/reference/metrics.md".
 inline std::string source_file(std::string_view name) {
   return std::filesystem::path(built_program("")).parent_path().parent_path().parent_path() / name;
 }

@@ -152,8 +152,9 @@ def test_packages_provide_headers():
 
 def test_pages_exist():
     """The standard entry points of the repository exist."""
-    for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE.md", "docs/design.md",
-                 "docs/formats.md", "packages/build.txt", "run", "test", ".ci/run"):
+    for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE.md",
+                 "docs/internals/design.md",
+                 "docs/internals/formats.md", "packages/build.txt", "run", "test", ".ci/run"):
         assert name in source.files(), f"{name} is missing"
 
 
@@ -162,14 +163,14 @@ CASES_IN = {"_test.cc": re.compile(r"\bTEST(?:_[FP])?\(\s*Case((?:[A-F]\d\d)+)")
 
 
 def test_cases_page():
-    """For each bug report, docs/cases.md lists only files with a test of that ID, and at least one if any exists."""
+    """For each bug report, the page lists only files with a test of that ID, and at least one if any exists."""
     tested = {}
     for ending, pattern in CASES_IN.items():
         for name in source.matching(ending):
             for ids in pattern.findall(source.text(name)):
                 for case in re.findall(r"[A-F]\d\d", ids.upper()):
                     tested.setdefault(case, set()).add(name)
-    page = "docs/cases.md"
+    page = "docs/internals/cases.md"
     listed = {}
     for number, line in enumerate(source.lines(page), 1):
         row = re.match(r"\| ([A-F]\d\d) \| [^|]+ \| ([^|]+) \|$", line)

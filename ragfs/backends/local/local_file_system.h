@@ -9,7 +9,7 @@
 //
 // A whole-file write preserves the file's metadata and hard links. If a rename cannot preserve them, the file is
 // rewritten in place. localfs readers still see the old or the new contents, but a crash can tear the file
-// (docs/durability.md). Appends and writes at an offset happen in place and are not atomic for readers.
+// (docs/operations/durability.md). Appends and writes at an offset happen in place and are not atomic for readers.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -17,7 +17,7 @@ namespace {
 
 constexpr int64_t kTimeoutMs = 2'000;
 
-// The scripts use these keys, all prefixed with "{SERVICE}:ov:queue:" (docs/formats.md, "Queues in Redis"):
+// The scripts use these keys, all prefixed with "{SERVICE}:ov:queue:" (docs/internals/formats.md, "Queues in Redis"):
 //   names        set of all queue names
 //   message      the text of one message, under its ID
 //   pending      per queue: list of message IDs in delivery order

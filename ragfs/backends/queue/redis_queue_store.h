@@ -1,5 +1,5 @@
 // RedisQueueStore: message queues in Redis, shared by all processes with the same service name. The keys are those of
-// upstream RAGFS (docs/formats.md).
+// upstream RAGFS (docs/internals/formats.md).
 //
 // Delivery is at least once. Each consumer refreshes a heartbeat key. When that key expires, an elected leader moves
 // the consumer's unacknowledged messages back to the front of the queue. A consumer also requeues its own messages if

@@ -1,6 +1,6 @@
 // StoreFeatures: what one mount has learned about the optional parts of the S3 API at its store.
 //
-// Every feature is assumed to exist until a response shows otherwise. docs/s3.md lists the fallbacks.
+// Every feature is assumed to exist until a response shows otherwise. docs/guides/s3.md lists the fallbacks.
 // Thread-safety: may be used from any thread.
 #pragma once
 

@@ -1,4 +1,4 @@
-// Mutation: the steps of one change to a backend (docs/consistency.md).
+// Mutation: the steps of one change to a backend (docs/internals/consistency.md).
 //
 // The caller describes the change in a MutationPlan: the paths to lock, and the "affected objects", which are the cache
 // entries and subtrees to invalidate. A write, for example, locks its file and affects that file and its parent's

@@ -1,4 +1,4 @@
-// validate_entry(): the one predicate that decides whether a cache entry may be served (docs/consistency.md).
+// validate_entry(): the one predicate that decides whether a cache entry may be served (docs/internals/consistency.md).
 //
 // Thread-safety: pure functions; they may be called from any thread.
 #pragma once

@@ -1,4 +1,4 @@
-// Envelope: the format of every cache entry, for all providers (docs/formats.md, "Cache envelope").
+// Envelope: the format of every cache entry, for all providers (docs/internals/formats.md, "Cache envelope").
 //
 // An envelope consists of a fixed header, the path, the backend version and the payload (a file's bytes or a packed
 // listing). One checksum covers all of them. Decoding neither copies nor allocates: its views point into the input.

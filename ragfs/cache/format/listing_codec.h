@@ -1,4 +1,4 @@
-// Encodes and decodes packed listings, the payload of a cached listing (docs/formats.md, "Packed listing").
+// Encodes and decodes packed listings, the payload of a cached listing (docs/internals/formats.md, "Packed listing").
 //
 // Entries are stored in display order (sort_entries), without any permission filter. Two indexes of offsets precede
 // them. One is in display order. The other is sorted by name and finds an entry in O(log n) without decoding the rest.

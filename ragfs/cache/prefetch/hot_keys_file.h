@@ -1,6 +1,6 @@
 // HotKeysFile: stores the most frequently read keys of each backend, so that the next run can prefetch them.
 //
-// The file is only a hint and never affects correctness. Format: docs/formats.md, "Hot keys".
+// The file is only a hint and never affects correctness. Format: docs/internals/formats.md, "Hot keys".
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

@@ -1,4 +1,4 @@
-// RedisConfig: the settings of a Redis client. docs/config.md describes the corresponding keys.
+// RedisConfig: the settings of a Redis client. docs/reference/config.md describes the corresponding keys.
 //
 // Thread-safety: value types; concurrent reads are safe.
 #pragma once

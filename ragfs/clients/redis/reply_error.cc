@@ -30,7 +30,7 @@ constexpr Kind kKinds[] = {
     {"WRONGPASS", ReplyError::wrong_pass, "wrongpass", ErrorCode::unavailable,
      "check redis.username and the password in its variable or file"},
     {"NOPERM", ReplyError::no_perm, "noperm", ErrorCode::unavailable,
-     "the ACL of redis.username must allow this; see docs/redis.md"},
+     "the ACL of redis.username must allow this; see docs/guides/redis.md"},
     {"OOM", ReplyError::oom, "oom", ErrorCode::full, "maxmemory is reached; set an allkeys-* maxmemory-policy"},
     {"MISCONF", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "the server cannot save to its disk"},
     {"NOREPLICAS", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "too few replicas are connected"},

@@ -1,7 +1,7 @@
 // Reads the standard AWS settings from the environment, ~/.aws/credentials and ~/.aws/config.
 //
-// The source of the credentials is chosen in botocore's order, which docs/s3.md lists. Nothing is fetched here; see
-// credential_fetch.h.
+// The source of the credentials is chosen in botocore's order, which docs/guides/s3.md lists. Nothing is fetched here;
+// see credential_fetch.h.
 // Thread-safety: no shared state.
 #pragma once
 

@@ -1,6 +1,6 @@
 // AWS Signature Version 4 and the encodings that it uses. Presigned URLs and chunked bodies are not supported.
 //
-// docs/dependencies.md explains why libcurl's CURLOPT_AWS_SIGV4 is not used.
+// docs/reference/dependencies.md explains why libcurl's CURLOPT_AWS_SIGV4 is not used.
 // Thread-safety: pure functions.
 #pragma once
 

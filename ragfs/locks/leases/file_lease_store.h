@@ -2,7 +2,7 @@
 // holds.
 //
 // A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. Names
-// and contents are upstream's (docs/formats.md), so the two modules exclude each other.
+// and contents are upstream's (docs/internals/formats.md), so the two modules exclude each other.
 //
 // To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
 // If two processes race, at least one finds the other's file in its second search and removes its own.

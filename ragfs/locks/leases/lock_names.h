@@ -1,4 +1,5 @@
-// Maps between paths and the lock files that hold their leases. The names match upstream RAGFS (docs/formats.md).
+// Maps between paths and the lock files that hold their leases. The names match upstream RAGFS
+// (docs/internals/formats.md).
 //
 // A directory's lock file is inside the directory. Any other path has a "sidecar": a lock file in its parent directory.
 // Thread-safety: pure functions.

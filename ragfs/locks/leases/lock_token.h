@@ -1,5 +1,5 @@
-// LockToken: the value that marks a path lock for other processes, in a lock file or in Redis (docs/formats.md).
-// Thread-safety: values and pure functions.
+// LockToken: the value that marks a path lock for other processes, in a lock file or in Redis
+// (docs/internals/formats.md). Thread-safety: values and pure functions.
 #pragma once
 
 #include <cstdint>

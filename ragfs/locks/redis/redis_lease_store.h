@@ -1,9 +1,10 @@
 // RedisLeaseStore: keeps path locks as tokens in Redis. The setting `pathlock.provider: cache` selects it.
 //
-// The layout is that of upstream RAGFS (docs/formats.md), so the two exclude each other. Each account below /local has
-// one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One script acquires
-// a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/` or `/local` would
-// span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the token expires.
+// The layout is that of upstream RAGFS (docs/internals/formats.md), so the two exclude each other. Each account below
+// /local has one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One
+// script acquires a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/`
+// or `/local` would span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the
+// token expires.
 //
 // A handoff passes a lease to another thread or process. The owner ID stays the same, so an adopter appends its suffix
 // `~ID`, which is random per RedisLeaseStore. The owner field of a token changes as follows:

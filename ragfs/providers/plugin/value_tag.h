@@ -1,4 +1,4 @@
-// Integrity tags: a 16-byte prefix on every value in an engine (docs/formats.md, "Engine values").
+// Integrity tags: a 16-byte prefix on every value in an engine (docs/internals/formats.md, "Engine values").
 //
 // The tag detects a value that belongs to another key, has the wrong length, or is torn (a mixture of two writes). It
 // also makes empty values storable in engines that reject them.

@@ -24,7 +24,7 @@ constexpr size_t kSmallLimitBytes = 8U << 20;           // `ragfs doctor` warns 
 
 using Trailer = std::array<char, kTrailerBytes>;
 
-// Returns the key's hash in little-endian byte order. This is a stored format (docs/redis.md).
+// Returns the key's hash in little-endian byte order. This is a stored format (docs/guides/redis.md).
 Trailer trailer_of(const CacheKey& key) {
   Trailer out;
   const uint64_t hash = hash64(key.text());
@@ -475,7 +475,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   for (const auto& pool : *pools) {
     const std::string server = "redis " + pool->name();
     if (is_behind_proxy()) {
-      out.push_back(server + " hides its identity, as proxies do: RAGFS uses one connection; see docs/redis.md");
+      out.push_back(server + " hides its identity, as proxies do: RAGFS uses one connection; see docs/guides/redis.md");
       continue;
     }
     const auto limit = executor_.value_limit().configured_limit(*pool, deadline).value_or(std::nullopt);

@@ -1,9 +1,9 @@
 // The on-disk structures of the disk tier: records, bucket meta files, tombstones and the owner record.
 //
 // Each file format has a magic number, a version and checksums. Decoding rejects any mismatch and never repairs data.
-// Integers are little-endian. See docs/formats.md, "Disk tier". Increment the version when a structure changes.
-// `store` is the random ID of the disk directory (OwnerRecord::store); it identifies files from another directory.
-// `hash` is hash64() of a record's key.
+// Integers are little-endian. See docs/internals/formats.md, "Disk tier". Increment the version when a structure
+// changes. `store` is the random ID of the disk directory (OwnerRecord::store); it identifies files from another
+// directory. `hash` is hash64() of a record's key.
 //
 // Thread-safety: pure functions.
 #pragma once

@@ -1,4 +1,5 @@
-// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/design.md 8.1, rules 1 and 2).
+// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/internals/design.md 8.1, rules 1
+// and 2).
 //
 // After a suspicious error, DiskFence runs a check: an fstat() of the cache directory, which fails once the file
 // system has shut down because its device is dead (disk_fence.h).

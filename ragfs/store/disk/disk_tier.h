@@ -7,7 +7,7 @@
 //   DiskRecovery   rebuilds the index at startup             DiskProber    detects silent disk failures
 //
 // If the disk fails or hangs, reads are misses and writes return an error. SecondTier decides what to write and when.
-// docs/store.md describes operation, and docs/formats.md the files.
+// docs/guides/disk-cache.md describes operation, and docs/internals/formats.md the files.
 //
 // Thread-safety: all methods, including close(), may be called from any thread.
 #pragma once

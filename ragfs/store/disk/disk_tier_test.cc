@@ -18,7 +18,7 @@ namespace {
 
 using Fault = FaultyFiles::Fault;
 
-// One suite per case in docs/cases.md.
+// One suite per case in docs/internals/cases.md.
 using CaseB01 = DiskTierTest;
 using CaseB08 = DiskTierTest;
 using CaseB23 = DiskTierTest;
