@@ -43,12 +43,14 @@ Result<Bytes> ChunkReader::next() {
   return chunk;
 }
 
-bool ChunkReader::equals(std::string_view content) {
-  while (true) {
+bool ChunkReader::equals(const DataSource& content) {
+  for (uint64_t offset = 0;;) {
     const Result<Bytes> chunk = next();
-    if (!chunk || !content.starts_with(chunk->view())) return false;
-    if (chunk->empty()) return content.empty();
-    content.remove_prefix(chunk->size());
+    if (!chunk || chunk->size() > content.size - offset) return false;
+    if (chunk->empty()) return offset == content.size;
+    const Result<Bytes> expected = content.read(offset, chunk->size());
+    if (!expected || *expected != *chunk) return false;
+    offset += chunk->size();
   }
 }
 

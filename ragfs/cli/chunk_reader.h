@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <string_view>
 
 #include "ragfs/file_system.h"
 #include "ragfs/runtime/instance.h"
@@ -23,7 +22,7 @@ class ChunkReader {
   // Returns the next chunk, which is empty at the end. Errors: those of read(); io if the file has changed.
   Result<Bytes> next();
   // Reads to the end, or to the first difference. A file that cannot be read differs.
-  bool equals(std::string_view content);
+  bool equals(const DataSource& content);
 
  private:
   Result<void> check_version();

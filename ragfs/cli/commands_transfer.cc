@@ -24,6 +24,7 @@ namespace {
 
 // Some backends store whole seconds, so a file that is this recent can change again and keep its modification time.
 constexpr int64_t kRecentChangeNs = 2'000'000'000;
+constexpr uint64_t kMaxWholeFileBytes = 2ULL << 30;  // for a mount that needs the whole file in memory
 constexpr std::string_view kControlMountReason = "its files are commands or status, not data";
 
 bool has_same_size(const CopyEntry& file) { return file.existing && file.existing->size == file.info.size; }
@@ -64,38 +65,50 @@ class Importer final : public Copier {
     const std::vector<Result<Bytes>> stored = fs_.read_many(context_, candidates);
     auto next_stored = stored.begin();
     std::vector<Result<CopiedFile>> results(files.size(), CopiedFile{.skipped = true});
-    std::vector<std::pair<size_t, HostFile>> sources;
+    std::vector<std::pair<size_t, Bytes>> sources;
     for (size_t i = 0; i < files.size(); ++i) {
       const CopyEntry& file = files[i];
-      Result<HostFile> source = host_.read(file.from);
-      bool finished = false;
-      if (has_same_size(file) && is_large(file)) {
-        finished = source && ChunkReader(instance_, context_, file.to, kCopyBatchBytes).equals(source->content.view());
-      } else if (has_same_size(file)) {
-        const Result<Bytes>& content = *next_stored++;
-        finished = source && content && *content == source->content;
+      if (is_large(file)) {
+        results[i] = copy_large(file);
+        continue;
       }
+      const Result<Bytes>* const existing = has_same_size(file) ? &*next_stored++ : nullptr;
+      Result<Bytes> source = host_.read(file.from);
       if (!source) {
         results[i] = std::unexpected(std::move(source.error()));
-      } else if (!finished) {
+      } else if (existing == nullptr || !*existing || **existing != *source) {
         sources.emplace_back(i, *std::move(source));
       }
     }
     if (sources.empty()) return results;
     std::vector<WriteItem> items;
-    for (const auto& [index, source] : sources) items.emplace_back(files[index].to.view(), source.content.view());
+    for (const auto& [index, source] : sources) items.emplace_back(files[index].to.view(), source.view());
     const std::vector<Result<WriteResult>> written = fs_.write_many(context_, items);
-    for (size_t i = 0; i < sources.size(); ++i) {
-      const auto& [index, source] = sources[i];
-      Result<void> done = host_.check_unchanged(files[index].from, source);
-      if (done && !written[i]) done = std::unexpected(written[i].error());
-      results[index] =
-          done ? Result<CopiedFile>(CopiedFile{.bytes = written[i]->bytes}) : std::unexpected(done.error());
-    }
+    for (size_t i = 0; i < sources.size(); ++i) results[sources[i].first] = to_copied(written[i]);
     return results;
   }
 
  private:
+  static Result<CopiedFile> to_copied(const Result<WriteResult>& written) {
+    if (!written) return std::unexpected(written.error());
+    return CopiedFile{.bytes = written->bytes};
+  }
+
+  Result<CopiedFile> copy_large(const CopyEntry& file) const {
+    const Result<DataSource> source = host_.open_source(file.from);
+    if (!source) return std::unexpected(source.error());
+    if (has_same_size(file) && ChunkReader(instance_, context_, file.to, kCopyBatchBytes).equals(*source)) {
+      return CopiedFile{.skipped = true};
+    }
+    const Result<Mount> mount = instance_.table().mount_of(file.to);
+    if (mount && !mount->file_system->traits().streams_writes && source->size > kMaxWholeFileBytes) {
+      return fail(ErrorCode::too_large,
+                  fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",
+                              file.to.text(), format_bytes(kMaxWholeFileBytes)));
+    }
+    return to_copied(fs_.write_from(context_, file.to, *source, WriteFlag::create));
+  }
+
   Instance& instance_;
   FileSystem& fs_;
   const Context& context_;
@@ -149,16 +162,16 @@ class Exporter final : public Copier {
   Result<CopiedFile> copy_small(const CopyEntry& file, Result<Bytes>& content, int64_t start_ns) const {
     if (!content) return std::unexpected(content.error());
     if (has_same_size(file)) {
-      const Result<HostFile> existing = host_.read(file.to);
-      if (existing && existing->content == *content) return CopiedFile{.skipped = true};
+      const Result<Bytes> existing = host_.read(file.to);
+      if (existing && *existing == *content) return CopiedFile{.skipped = true};
     }
     return write(file, start_ns, [&] { return std::exchange(*content, Bytes()); });
   }
 
   Result<CopiedFile> copy_large(const CopyEntry& file, int64_t start_ns) const {
     if (has_same_size(file)) {
-      const Result<HostFile> existing = host_.read(file.to);
-      if (existing && ChunkReader(instance_, context_, file.from, kCopyBatchBytes).equals(existing->content.view())) {
+      const Result<DataSource> existing = host_.open_source(file.to);
+      if (existing && ChunkReader(instance_, context_, file.from, kCopyBatchBytes).equals(*existing)) {
         return CopiedFile{.skipped = true};
       }
     }

@@ -1,7 +1,5 @@
 #include "ragfs/cli/host_directory.h"
 
-#include <sys/mman.h>
-
 #include <algorithm>
 #include <filesystem>
 #include <memory>
@@ -14,25 +12,8 @@
 namespace ragfs::cli {
 namespace {
 
-constexpr size_t kMaxUnmappedBytes = 4 << 20;
 constexpr int64_t kNanosPerSecond = 1'000'000'000;
 constexpr int64_t kStaleTempAgeNs = 3600 * kNanosPerSecond;
-
-struct Mapping final : BytesOwner {
-  Mapping(void* start, size_t size) : BytesOwner(release), address(start), size_bytes(size) {}
-
-  static void release(BytesOwner* owner) noexcept {
-    const std::unique_ptr<Mapping> mapping(static_cast<Mapping*>(owner));
-    ::munmap(mapping->address, mapping->size_bytes);
-  }
-
-  void* const address;
-  const size_t size_bytes;
-};
-
-std::unexpected<Error> changed_during_copy(const std::string& host_path) {
-  return fail(ErrorCode::io, host_path + ": changed while it was copied");
-}
 
 }  // namespace
 
@@ -94,42 +75,29 @@ Result<std::vector<FileInfo>> HostDirectory::list(PathView dir) const {
   return entries;
 }
 
-Result<HostFile> HostDirectory::read(PathView file) const {
-  const Result<OwnedFd> fd = open(file, O_RDONLY | O_NONBLOCK | O_NOCTTY);  // it may have become a FIFO or a device
-  if (!fd) return std::unexpected(fd.error());
-  HostFile result;
-  if (const int error = files_.fstat(fd->get(), &result.status); error < 0) return failure(error, file);
-  if (!S_ISREG(result.status.st_mode)) {
-    return fail(ErrorCode::invalid_operation, host_path(file) + ": not a regular file");
-  }
-  const auto size = static_cast<size_t>(result.status.st_size);
-  if (size > kMaxUnmappedBytes) {
-    // FileSystem::write() takes the whole content. The kernel can drop the pages of a mapping when memory is short.
-    void* const address = ::mmap(nullptr, size, PROT_READ, MAP_SHARED, fd->get(), 0);
-    if (address == MAP_FAILED) return failure(-errno, file);
-    ::madvise(address, size, MADV_SEQUENTIAL);
-    result.content =
-        Bytes::adopt(static_cast<const char*>(address), size, std::make_unique<Mapping>(address, size).release());
-    return result;
-  }
-  ByteBuffer buffer(size);
-  const ssize_t bytes = pread_fully(files_, fd->get(), buffer.data(), size, 0);
-  if (bytes < 0) return failure(bytes, file);
-  struct stat after = {};
-  if (const int error = files_.fstat(fd->get(), &after); error < 0) return failure(error, file);
-  if (!same_state(result.status, after)) return changed_during_copy(host_path(file));
-  result.content = std::move(buffer).take(static_cast<size_t>(bytes));
-  return result;
+Result<DataSource> HostDirectory::open_source(PathView file) const {
+  Result<OwnedFd> opened = open(file, O_RDONLY | O_NONBLOCK | O_NOCTTY);  // it may have become a FIFO or a device
+  if (!opened) return std::unexpected(opened.error());
+  const auto fd = std::make_shared<OwnedFd>(*std::move(opened));
+  struct stat before = {};
+  if (const int error = files_.fstat(fd->get(), &before); error < 0) return failure(error, file);
+  if (!S_ISREG(before.st_mode)) return fail(ErrorCode::invalid_operation, host_path(file) + ": not a regular file");
+  const auto read_unchanged = [this, fd, before, path = Path(file)](uint64_t offset, uint64_t size) -> Result<Bytes> {
+    ByteBuffer buffer(size);
+    const ssize_t bytes = pread_fully(files_, fd->get(), buffer.data(), size, static_cast<off_t>(offset));
+    if (bytes < 0) return failure(bytes, path);
+    struct stat after = {};
+    if (const int error = files_.fstat(fd->get(), &after); error < 0) return failure(error, path);
+    if (static_cast<uint64_t>(bytes) == size && same_state(before, after)) return std::move(buffer).take(size);
+    return fail(ErrorCode::io, host_path(path) + ": changed while it was copied");
+  };
+  return DataSource{static_cast<uint64_t>(before.st_size), read_unchanged};
 }
 
-Result<void> HostDirectory::check_unchanged(PathView file, const HostFile& content) const {
-  if (content.content.size() <= kMaxUnmappedBytes) return {};
-  const Result<OwnedFd> fd = open(file, O_PATH);
-  if (!fd) return std::unexpected(fd.error());
-  struct stat status = {};
-  if (const int error = files_.fstat(fd->get(), &status); error < 0) return failure(error, file);
-  if (!same_state(content.status, status)) return changed_during_copy(host_path(file));
-  return {};
+Result<Bytes> HostDirectory::read(PathView file) const {
+  const Result<DataSource> source = open_source(file);
+  if (!source) return std::unexpected(source.error());
+  return source->read(0, source->size);
 }
 
 Result<void> HostDirectory::make_directory(PathView dir, uint32_t mode) const {

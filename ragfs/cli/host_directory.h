@@ -21,11 +21,6 @@ namespace ragfs::cli {
 // Returns true if the host path `path` is `ancestor` or lies below it, after resolving symlinks. Neither has to exist.
 bool is_host_path_within(const std::string& path, const std::string& ancestor);
 
-struct HostFile {
-  Bytes content;  // a large file is mapped into memory
-  struct stat status = {};
-};
-
 class HostDirectory {
  public:
   struct Options {
@@ -41,10 +36,11 @@ class HostDirectory {
 
   // Omits temporary files. Symlinks are FileKind::other.
   Result<std::vector<FileInfo>> list(PathView dir) const;
-  // Errors: also invalid_operation if `file` is not a regular file, and io if it changed during the call.
-  Result<HostFile> read(PathView file) const;
-  // Call after using mapped content. Errors: io if `file` has changed since read() returned `content`.
-  Result<void> check_unchanged(PathView file, const HostFile& content) const;
+  // The result keeps the file open and must not outlive this object. Its reads fail with io once the file has changed.
+  // Errors: also invalid_operation if `file` is not a regular file.
+  Result<DataSource> open_source(PathView file) const;
+  // Reads all of open_source().
+  Result<Bytes> read(PathView file) const;
 
   // The umask applies to `mode`.
   Result<void> make_directory(PathView dir, uint32_t mode) const;
