@@ -10,6 +10,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/fs/data_source.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 
@@ -22,6 +23,32 @@ struct TextHash {
 };
 
 std::unexpected<Error> mount_not_found(PathView path) { return fail_at(ErrorCode::mount_point_not_found, path); }
+
+constexpr uint64_t kMaxUnspooledCopyBytes = 16 << 20;
+
+// Copies a file in bounded memory. It passes through a spool, because a DataSource must be as fast as a local file.
+Result<WriteResult> copy_through_spool(FileSystem& fs, Context ctx, PathView from, PathView to) {
+  constexpr uint64_t kChunkBytes = 8 << 20;
+  ctx.bypass_cache = true;
+  const Result<std::string> version = fs.version(ctx, from);
+  if (!version) return std::unexpected(version.error());
+  Spool spool(SpoolOptions{.fallback_bytes = UINT64_MAX});
+  while (true) {
+    if (ctx.should_stop()) return fail_at(ErrorCode::timeout, from);
+    const Result<Bytes> chunk = fs.read(ctx, from, spool.size(), kChunkBytes);
+    if (!chunk) return std::unexpected(chunk.error());
+    if (const Result<void> appended = spool.append(chunk->view()); !appended) return std::unexpected(appended.error());
+    if (chunk->size() < kChunkBytes) break;
+  }
+  const Result<std::string> version_after = fs.version(ctx, from);
+  if (!version_after) return std::unexpected(version_after.error());
+  if (*version_after != *version) {
+    return fail(ErrorCode::io, fmt::format("{}: changed while it was copied; repeat the copy", from.text()));
+  }
+  const FlaggedResult<void> parents = fs.ensure_parent_dirs(ctx, to, kDefaultDirMode);
+  if (!parents) return std::unexpected(parents.error());
+  return fs.write_from(ctx, to, source_of(spool), WriteFlag::create);
+}
 
 void drop_internal_and_sort(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& info) { return is_internal_name(info.name); });
@@ -362,8 +389,15 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
   if (source == nullptr) return mount_not_found(from);
   const Mount* const target = table->find(to);
   if (target == nullptr) return mount_not_found(to);
-  if (source != target) return FileSystem::copy(ctx, from, to);
-  return source->file_system->copy(ctx, from.relative_to(source->path), to.relative_to(source->path));
+  if (source == target) {
+    return source->file_system->copy(ctx, from.relative_to(source->path), to.relative_to(source->path));
+  }
+  const FileSystemTraits& traits = source->file_system->traits();
+  if (target->file_system->traits().streams_writes && !traits.control && !traits.reads_whole && !traits.process_local) {
+    const Result<FileInfo> info = stat(ctx, from);
+    if (info && !info->is_dir() && info->size > kMaxUnspooledCopyBytes) return copy_through_spool(*this, ctx, from, to);
+  }
+  return FileSystem::copy(ctx, from, to);
 }
 
 std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::span<const CopyItem> items) {
