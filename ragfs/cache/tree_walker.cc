@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/glob.h"
@@ -130,6 +131,12 @@ class TreeWalker::ListingSource {
   }
   // Discards the announced directories, so that those of a finished walk do not affect another walk.
   void forget_upcoming() { groups_.clear(); }
+  // Discards the listings that a grep no longer needs when it has reached `file`.
+  void forget_before(PathView file) {
+    const auto is_passed = [&](const auto& dir) { return is_searched_before(PathView::from_normal(dir.first), file); };
+    std::erase_if(fetched_, is_passed);
+    std::erase_if(requests_below_, is_passed);
+  }
   // For a walk that needs all listings below `root`, an existing directory. If that of `root` is missing, it does not
   // take a round trip of its own.
   void expect_subtree(PathView root) {
@@ -140,6 +147,24 @@ class TreeWalker::ListingSource {
     } else {
       fetch_below(root, kMaxRequests);
     }
+  }
+  // For a tree or glob that will enter the subdirectories of `root`, which may not exist. Replaces a missing listing
+  // of `root` by one recursive request, unless that was too little for this directory before.
+  void expect_descent(PathView root) {
+    MountState& mount = walker_.mount_;
+    if (!mount.backend().traits().recursive_listing || ctx_.bypass_cache || !mount.serves(root)) return;
+    const MountPath target(mount, root);
+    const uint64_t key = hash64(target.at.path.text(), ~target.at.backend->absence_seed);
+    if (walker_.hints_.get(key) != 0) return;
+    if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
+      mount.track_read(root, ObjectKind::listing);
+      fetched_.emplace(root.text(), *std::move(cached.front()));
+      return;
+    }
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx_, root);
+    if (info && !(*info && (*info)->is_dir())) return;
+    fetch_below(root, 1);
+    if (!fetched_.contains(root.text())) walker_.hints_.set(key, 1);
   }
 
  private:
@@ -156,7 +181,12 @@ class TreeWalker::ListingSource {
   // The first visit to a directory of a group fetches the whole group.
   Result<std::vector<FileInfo>> list(PathView dir) {
     // The walk is depth-first, so it has finished the groups of other parents.
-    while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) groups_.pop_back();
+    while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) {
+      // A recursive listing also returns directories that the walk does not enter.
+      const PathView finished = groups_.back().dirs.front().view().parent();
+      if (!keeps_listings_ && !dir.is_within(finished)) forget_below(finished);
+      groups_.pop_back();
+    }
     auto found = fetched_.find(dir.text());
     if (found == fetched_.end() && !groups_.empty() && !groups_.back().fetched) {
       groups_.back().fetched = true;
@@ -196,8 +226,18 @@ class TreeWalker::ListingSource {
     }
   }
 
+  void forget_below(PathView dir) {
+    const std::string text(dir.text());
+    fetched_.erase(fetched_.lower_bound(text + '/'), fetched_.lower_bound(text + '0'));  // '0' follows '/'
+  }
+
   // Ignores errors: list_one() reports them.
   void fetch_below(PathView dir, size_t max_requests) {
+    if (keeps_listings_) {
+      size_t& earlier_requests = requests_below_[std::string(dir.text())];
+      if (max_requests <= earlier_requests) return;  // it would return the same directories again
+      earlier_requests = max_requests;
+    }
     for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx_, walker_.mount_, dir, max_requests)) {
       fetched_.try_emplace(listing.path.text(), std::move(listing.entries));
     }
@@ -208,14 +248,16 @@ class TreeWalker::ListingSource {
   const bool keeps_listings_;
   std::vector<Group> groups_;  // one per level above the current directory
   std::map<std::string, std::vector<FileInfo>, std::less<>> fetched_;
+  std::map<std::string, size_t> requests_below_;  // the largest `max_requests` of fetch_below(), by directory
 };
 
 TreeWalker::TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
-                       const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead)
+                       PathHints& hints, const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead)
     : mount_(mount),
       reads_(reads),
       batches_(batches),
       fills_(fills),
+      hints_(hints),
       cached_walks_(config.cached_walks),
       cached_grep_(config.cached_grep),
       has_memory_tier_(has_memory_tier),
@@ -224,6 +266,7 @@ TreeWalker::TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches,
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   if (!cached_walks_) return mount_.backend().tree(ctx, path, options);
   ListingSource listings(*this, ctx);
+  if (options.level_limit.value_or(UINT64_MAX) > 1 && options.node_limit != uint64_t{0}) listings.expect_descent(path);
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
   if (wanted == 0) return walk_tree(ctx, path, options, listings.source());
   std::vector<Path> directories;
@@ -275,18 +318,22 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
                                   const GlobOptions& options) {
   // Without the cache the backend's glob is faster, because it needs only names.
   if (!cached_walks_ || !mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
-  return walk_glob(ctx, path, pattern, options, ListingSource(*this, ctx).source());
+  ListingSource listings(*this, ctx);
+  if (pattern.starts_with("**/") && options.level_limit.value_or(UINT64_MAX) > 1) listings.expect_descent(path);
+  return walk_glob(ctx, path, pattern, options, listings.source());
 }
 
 Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView path, const GrepOptions& options,
                               const GrepSink& sink) {
-  if (!cached_grep_) return grep_without_filling(ctx, path, options, sink);
   const FileSystemTraits& traits = mount_.backend().traits();
+  // A database's own search reads many files per statement, so it is faster if the cache cannot be used.
+  const bool prefers_backend = is_database(traits) && (ctx.bypass_cache || !mount_.serves(path));
+  if (!cached_grep_ || prefers_backend) return grep_without_filling(ctx, path, options, sink);
   ListingSource listings(*this, ctx, /*keeps_listings=*/true);
-  // For a remote backend, the first read below `path` determines all files of the search, to read them in batches.
-  const bool reads_in_batches = traits.recursive_listing && !traits.ripgrep_semantics;
+  // For a remote backend, a second walk runs ahead of the search and finds the next files, to read them in batches.
+  const bool reads_in_batches = is_remote(traits) && !traits.ripgrep_semantics;
   std::optional<GrepPrefetcher> batched;
-  bool planned = false;
+  std::optional<Path> last_planned;
   GrepSource source;
   source.directories = listings.source();
   source.stat = [&](PathView file) {
@@ -300,11 +347,14 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     // If `file` is `path`, the search covers a single file and there is nothing to prefetch.
-    if (reads_in_batches && !planned && file != path) {
-      planned = true;
-      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, source);
+    if (reads_in_batches && file != path && (!last_planned || is_searched_before(*last_planned, file))) {
+      batched.reset();
+      listings.forget_upcoming();
+      listings.forget_before(file);
+      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, source, file);
       if (!files) return std::unexpected(std::move(files.error()));
       listings.forget_upcoming();
+      last_planned = files->empty() ? Path(file) : files->back().path;
       batched.emplace(cached, ctx, *std::move(files), mount_.policy().config().max_file_size_bytes);
     }
     if (batched) {

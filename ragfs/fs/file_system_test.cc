@@ -484,5 +484,29 @@ TEST(FileSystemDefaults, OptionalMethodsHaveSafeDefaults) {
   EXPECT_EQ(fs.read_internal_dir({}, PathView())->size(), 1U);
 }
 
+TEST(FilesToSearch, PartsAreBoundedAndContinueEachOther) {
+  GrepSource source;
+  // By whole paths, "/a-b" would come before "/a/a".
+  source.directories.list = [](PathView dir) -> Result<std::vector<FileInfo>> {
+    std::vector<FileInfo> entries;
+    for (const char* name : {"a", "a-b", "\xc3\xa9"}) {
+      if (std::ranges::count(dir.text(), '/') < 2) entries.push_back({.name = name, .kind = FileKind::directory});
+    }
+    for (int i = 0; i < 2'000; ++i) entries.push_back({.name = std::string(250, 'f') + std::to_string(i)});
+    return entries;
+  };
+  GrepOptions options;
+  options.recursive = true;
+  const std::vector<SearchedFile> all = files_to_search({}, PathView(), options, source).value();
+  ASSERT_EQ(all.size(), 13U * 2'000);
+  for (size_t next = 0; next < all.size();) {
+    const auto part = files_to_search({}, PathView(), options, source, all[next].path.view()).value();
+    ASSERT_FALSE(part.empty());
+    EXPECT_LT(part.size(), all.size() / 3);
+    for (const SearchedFile& file : part) ASSERT_EQ(file.path.text(), all.at(next++).path.text());
+    EXPECT_TRUE(next == all.size() || is_searched_before(part.back().path, all[next].path));
+  }
+}
+
 }  // namespace
 }  // namespace ragfs

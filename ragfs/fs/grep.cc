@@ -1,5 +1,6 @@
 #include "ragfs/fs/grep.h"
 
+#include <algorithm>
 #include <limits>
 #include <map>
 #include <string>
@@ -53,16 +54,21 @@ class FileSelector {
 
   bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
 
-  Result<void> for_each_file(const UnreadableSink& on_unreadable, const WalkVisitor& visit) {
+  // Omits the files that are searched before `first`.
+  Result<void> for_each_file(const UnreadableSink& on_unreadable, const WalkVisitor& visit,
+                             std::optional<PathView> first = {}) {
+    const auto is_omitted = [&](const WalkItem& item) {
+      return (first && is_searched_before(item.path, *first)) || should_skip(item);
+    };
     WalkRules rules;
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
     rules.on_unreadable = on_unreadable;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
-    rules.enter = [this](const WalkItem& item) { return !should_skip(item); };
+    rules.enter = [&](const WalkItem& item) { return !is_omitted(item); };
     const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
     Result<void> walked = walk(ctx_, root_, rules, directories, [&](const WalkItem& item) -> Result<bool> {
-      const bool skipped = item.info->kind != FileKind::file || should_skip(item);
+      const bool skipped = item.info->kind != FileKind::file || is_omitted(item);
       if (!budget_.ok()) return false;  // the ignore rules exhausted the budget; reported after the walk
       return skipped ? true : visit(item);
     });
@@ -208,17 +214,30 @@ class Grep {
 
 }  // namespace
 
+bool is_searched_before(PathView path, PathView file) {
+  // With '/' before all other bytes, paths compare component by component.
+  const auto rank = [](char c) { return c == '/' ? -1 : static_cast<unsigned char>(c); };
+  return !file.is_within(path) && std::ranges::lexicographical_compare(path.text(), file.text(), {}, rank, rank);
+}
+
 Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView root, const GrepOptions& options,
-                                                  const GrepSource& source) {
+                                                  const GrepSource& source, std::optional<PathView> first) {
+  constexpr size_t kMaxBytes = 2 << 20;
+  constexpr size_t kOverheadBytes = 128;  // per file, including the caller's index
   SearchBudget budget{ctx};
   FileSelector selector(ctx, root, options, effective_style(options, GrepStyle::everything()), source, budget);
   UnreadableSink on_unreadable;
   if (options.on_unreadable) on_unreadable = [](PathView) {};  // the search itself reports them
   std::vector<SearchedFile> files;
-  const Result<void> walked = selector.for_each_file(on_unreadable, [&](const WalkItem& item) -> Result<bool> {
+  size_t bytes = 0;
+  const auto add = [&](const WalkItem& item) -> Result<bool> {
+    // A directory's listing is in memory anyway, and each further call would sort it again.
+    if (first && bytes > kMaxBytes && item.path.parent() != files.back().path.view().parent()) return false;
     files.push_back({Path(item.path), item.info->size});
+    bytes += item.path.text().size() + kOverheadBytes;
     return true;
-  });
+  };
+  const Result<void> walked = selector.for_each_file(on_unreadable, add, first);
   if (!walked) return std::unexpected(walked.error());
   return files;
 }

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 
 #include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
@@ -43,10 +44,14 @@ struct SearchedFile {
   uint64_t size = 0;  // bytes, according to the listing
 };
 
+// True if a search that has reached `file` is finished with `path`, which is a file or a directory.
+bool is_searched_before(PathView path, PathView file);
+
 // Returns the files that walk_grep() with GrepStyle::everything() would search, in order, for prefetching. It reads
-// only ignore files. Errors: those of walk_grep().
+// only ignore files. With `first`, the result starts at that file, and ends at a change of directory once it takes a
+// few MiB of memory. Errors: those of walk_grep().
 Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView root, const GrepOptions& options,
-                                                  const GrepSource& source);
+                                                  const GrepSource& source, std::optional<PathView> first = {});
 
 // Implements FileSystem::grep(). Skips files that were removed after they were listed, and entries that are neither
 // files nor directories. `style` applies only if `options` has no filter.

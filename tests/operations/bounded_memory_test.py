@@ -7,13 +7,14 @@ import os
 import random
 import select
 import subprocess
+import threading
 from pathlib import Path
 from subprocess import PIPE
 
 import pytest
 
 from ragfs_server import HOST, Server
-from roots import CONFLICT, make_tree, minio, ragfs, s3_root  # noqa: F401: fixtures
+from roots import CONFLICT, make_tree, minio, ragfs, ragfs_json, s3_root  # noqa: F401: fixtures
 from support import BUILD, wait_until
 
 MIB = 1 << 20
@@ -153,6 +154,66 @@ def test_cat_fails_instead_of_mixing_versions(tmp_path):
         (tmp_path / "f").write_bytes(b"b" * 21 * MIB)
         output, errors = process.communicate(timeout=300)
     assert process.returncode != 0 and b"changed" in errors and b"b" not in output
+
+
+def two_mounts(folder: Path) -> list:
+    """Returns the CLI's options for the mounts /a and /b, which are directories of `folder`."""
+    mounts = [{"path": f"/{name}", "type": "localfs", "local_dir": str(make_tree(folder / name, {}))} for name in "ab"]
+    (folder / "config.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    return ["-c", folder / "config.yaml", "--durability", "none"]
+
+
+def test_import_and_copy_across_mounts_are_streamed(tmp_path):
+    options, output = two_mounts(tmp_path), tmp_path / "output"
+    source = make_tree(tmp_path / "source", {"f": BLOCK * 80})
+    base = peak_mib(*options, "write", "/a/small", "text", output=output)
+    for command in (["import", source, "/a/d"], ["cp", "/a/d/f", "/b/new/f"], ["cp", "-r", "/a/d", "/b/d"]):
+        assert peak_mib(*options, *command, output=output) - base < 48, command
+    assert file_md5(tmp_path / "b/new/f") == file_md5(tmp_path / "b/d/f") == md5(80)
+
+
+def test_copies_of_a_changing_file_mix_no_versions(tmp_path):
+    options, stop = two_mounts(tmp_path), threading.Event()
+    (tmp_path / "a/f").write_bytes(bytes(20 * MIB))
+
+    def count():
+        """The number at the end of the file is never ahead of the one at its start."""
+        with open(tmp_path / "a/f", "r+b") as file:
+            number = 0
+            while not stop.wait(0.001):
+                number += 1
+                for offset in (0, 20 * MIB - 8):
+                    os.pwrite(file.fileno(), number.to_bytes(8, "big"), offset)
+
+    writer = threading.Thread(target=count)
+    writer.start()
+    try:
+        for command in (["import", tmp_path / "a", "/b"], ["cp", "/a/f", "/b/f"]):
+            (tmp_path / "b/f").write_bytes(b"old")
+            result = ragfs(*options, *command, code=None)
+            copy = (tmp_path / "b/f").read_bytes()
+            if result.returncode == 0:  # the writer was not scheduled
+                assert len(copy) == 20 * MIB and copy[-8:] <= copy[:8]
+            else:
+                assert "changed while" in result.stderr and copy[:8] == b"old", result.stderr
+    finally:
+        stop.set()
+        writer.join()
+
+
+@pytest.mark.full
+def test_grep_on_s3_plans_its_reads_in_parts(tmp_path, s3_root):  # noqa: F811
+    """With paths this long, the first part ends after the directory a/z."""
+    deep = "/".join(["d" * 240] * 4)
+    sizes = {"a": 1000, "a/z": 1000, "a-b": 20, "b": 20}
+    names = [f"{deep}/{directory}/{number:03}" for directory, size in sizes.items() for number in range(size)]
+    ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", {name: name[-9:].encode() for name in names}))
+    for cached_grep in (True, False):
+        s3 = {"bucket": "tree", "prefix": "some/prefix"}
+        mount = {"path": "/", "type": "s3fs", "s3": s3, "cached_grep": cached_grep}
+        (tmp_path / "config.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
+        matches = ragfs_json("-c", tmp_path / "config.yaml", "grep", "[0-9]")["matches"]
+        assert [match["content"] for match in matches] == [name[-9:] for name in names]
 
 
 def test_walks_are_streamed(tmp_path):

@@ -1,5 +1,7 @@
 #include "ragfs/backends/s3/key_tree.h"
 
+#include <utility>
+
 namespace ragfs::s3 {
 
 // Returns the directory with this key. A new directory is also added to its ancestors.
@@ -33,9 +35,9 @@ const std::vector<FileInfo>* KeyTree::find(const std::string& directory) const {
   return it != directories_.end() && is_complete(directory) ? &it->second.get() : nullptr;
 }
 
-void KeyTree::for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& visit) const {
-  for (const auto& [key, entries] : directories_) {
-    if (is_complete(key)) visit(std::string_view(key).substr(root_.size()), entries.get());
+void KeyTree::extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit) {
+  for (auto& [key, entries] : std::exchange(directories_, {})) {
+    if (is_complete(key)) visit(std::string_view(key).substr(root_.size()), std::move(entries).build());
   }
 }
 

@@ -30,8 +30,8 @@ class KeyTree {
 
   // Returns the entries of the directory with this key, or nullptr if it is unknown or only partly listed.
   const std::vector<FileInfo>* find(const std::string& directory) const;
-  // Calls `visit` for each completely listed directory, with its key relative to the root.
-  void for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& visit) const;
+  // Passes each completely listed directory to `visit`, with its key relative to the root, and empties the tree.
+  void extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit);
 
  private:
   ListingBuilder& directory(std::string_view key);

@@ -55,8 +55,9 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
   if (listed && complete) tree.finish();
   std::vector<DirectoryListing> listings;
-  tree.for_each([&](std::string_view relative_key, const std::vector<FileInfo>& entries) {
-    if (std::optional<Path> dir = path_below(path, relative_key)) listings.push_back({*std::move(dir), entries});
+  tree.extract([&](std::string_view relative_key, std::vector<FileInfo> entries) {
+    if (std::optional<Path> dir = path_below(path, relative_key))
+      listings.push_back({*std::move(dir), std::move(entries)});
   });
   return listings;
 }
@@ -99,10 +100,13 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
   source.directories.list = [&](PathView dir) { return read_dir(ctx, dir); };
   if (!one_level) source.directories = flat_source(ctx, path, tree);
   std::optional<ReadAhead> read_ahead;
-  // Starts prefetching the files in the order in which the search reads them.
-  const auto start_read_ahead = [&]() -> Result<void> {
-    const Result<std::vector<SearchedFile>> found = files_to_search(ctx, path, options, source);
+  Path last_planned;
+  // Starts prefetching `first` and the next files, in the order in which the search reads them.
+  const auto start_read_ahead = [&](PathView first) -> Result<void> {
+    read_ahead.reset();
+    const Result<std::vector<SearchedFile>> found = files_to_search(ctx, path, options, source, first);
     if (!found) return std::unexpected(found.error());
+    last_planned = found->empty() ? Path(first) : found->back().path;
     std::vector<ReadAhead::File> files;
     for (const SearchedFile& file : *found) {
       if (const Result<std::string> key = codec_.file_key(file.path)) files.push_back({*key, file.size});
@@ -116,8 +120,8 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
   source.stat = [&](PathView file) { return stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (file == path) return read(ctx, file, offset, size);  // a single file
-    if (!read_ahead) {
-      if (Result<void> started = start_read_ahead(); !started) return std::unexpected(std::move(started.error()));
+    if (!read_ahead || is_searched_before(last_planned, file)) {
+      if (Result<void> started = start_read_ahead(file); !started) return std::unexpected(std::move(started.error()));
     }
     const Result<std::string> key = codec_.file_key(file);
     return key ? read_ahead->read(*key, offset, size) : std::unexpected(key.error());
