@@ -1,6 +1,6 @@
 #include "python/async_locks.h"
 
-#include <set>
+#include <map>
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
@@ -13,10 +13,10 @@ namespace {
 constexpr int64_t kIdlePollMs = 1'000;
 constexpr int64_t kStorePollMs = 50;
 
-// All AsyncLocks objects, so that their threads can be stopped before the interpreter is finalized.
+// All AsyncLocks objects with their owners, so that their threads can be stopped before the interpreter is finalized.
 struct Registry {
   Mutex mutex;
-  std::set<AsyncLocks*> all RAGFS_GUARDED_BY(mutex);
+  std::map<AsyncLocks*, std::weak_ptr<BoundClient>> all RAGFS_GUARDED_BY(mutex);
 };
 Registry& registry() {
   static Registry all;
@@ -43,26 +43,28 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 }  // namespace
 
-std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client) {
+std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client) {
   // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
-  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks().leases()).release(),
-                                    [](AsyncLocks* unused) {
-                                      if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
-                                    });
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client->leases()).release(), [](AsyncLocks* unused) {
+    if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
+  });
   const ForkSafeLock lock(registry().mutex);
-  registry().all.insert(locks.get());
+  registry().all.emplace(locks.get(), client);
   return locks;
 }
 
 void stop_async_locks() {
-  std::vector<AsyncLocks*> all;
+  // The references keep other threads from destroying the clients meanwhile. They are dropped with the GIL.
+  std::vector<std::pair<AsyncLocks*, std::shared_ptr<BoundClient>>> all;
   {
     const ForkSafeLock lock(registry().mutex);
-    all.assign(registry().all.begin(), registry().all.end());
+    for (const auto& [locks, client] : registry().all) all.emplace_back(locks, client.lock());
   }
-  for (AsyncLocks* locks : all) {
-    if (!locks->is_inherited()) locks->stop();
-  }
+  without_gil([&] {
+    for (const auto& [locks, client] : all) {
+      if (client != nullptr && !locks->is_inherited()) locks->stop();
+    }
+  });
 }
 
 AsyncLocks::~AsyncLocks() {
@@ -88,14 +90,21 @@ AsyncLocks::~AsyncLocks() {
 }
 
 void AsyncLocks::stop() {
+  std::thread thread;
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
+    thread.swap(thread_);
   }
   leases_.stop_renewal();
-  if (!thread_.joinable()) return;
+  if (!thread.joinable()) return;
   leases_.wake();
-  thread_.join();
+  thread.join();
+}
+
+bool AsyncLocks::is_stopping() {
+  const MutexLock lock(mutex_);
+  return stopping_;
 }
 
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
@@ -109,8 +118,9 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
   // With a LeaseStore, an attempt does I/O and would block the event loop, so the retry thread makes the first one too.
-  if (!leases_.has_store()) {
-    auto granted = leases_.try_acquire(requests, owner_lease);
+  if (!leases_.has_store() || is_stopping()) {
+    const auto attempt = [&] { return leases_.try_acquire(requests, owner_lease); };
+    auto granted = leases_.has_store() ? without_gil_or_signals(attempt) : attempt();
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -124,19 +134,20 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
   }
-  start(client);
-  bool full = false;
+  const char* refusal = nullptr;
   {
     const MutexLock lock(mutex_);
-    full = waiters_.size() >= kMaxWaiters;
-    if (!full) {
+    if (stopping_) {
+      refusal = "cannot wait for a path lock while the interpreter exits";
+    } else if (waiters_.size() + retrying_ >= kMaxWaiters) {
+      refusal = "too many requests are waiting for path locks";
+    } else {
+      start(client);
       waiters_.push_back({std::move(requests), owner_lease, timeout_ms, Deadline::in_ms(timeout_ms),
                           loop.inc_ref().ptr(), future.inc_ref().ptr()});
     }
   }
-  if (full) {
-    deliver(client, future, fail(ErrorCode::would_block, "too many requests are waiting for path locks"));
-  }
+  if (refusal != nullptr) deliver(client, future, fail(ErrorCode::would_block, refusal));
   leases_.wake();
   return future;
 }
@@ -165,6 +176,7 @@ Deadline AsyncLocks::try_all() {
   {
     const MutexLock lock(mutex_);
     waiters.swap(waiters_);
+    retrying_ = waiters.size();
   }
   for (auto at = waiters.begin(); at != waiters.end();) {
     const auto waiter = at++;
@@ -186,6 +198,7 @@ Deadline AsyncLocks::try_all() {
     // Keep these ahead of the waiters that arrived in the meantime.
     const MutexLock lock(mutex_);
     waiters_.splice(waiters_.begin(), waiters);
+    retrying_ = 0;
   }
   size_t next = 0;
   for (Waiter& waiter : completed) complete(waiter, results[next++]);
@@ -195,12 +208,8 @@ Deadline AsyncLocks::try_all() {
 void AsyncLocks::run() {
   // Releases in other processes send no notification.
   const int64_t poll_ms = leases_.has_store() ? kStorePollMs : kIdlePollMs;
-  const auto is_stopping = [this] {
-    const MutexLock lock(mutex_);
-    return stopping_;
-  };
   // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
-  const InterruptScope until_stopped(is_stopping);
+  const InterruptScope until_stopped([this] { return is_stopping(); });
   while (true) {
     // Read before the attempts, so that a release or wake() during them makes wait_for_change() return immediately.
     const uint64_t seen = leases_.changes();

@@ -43,7 +43,7 @@ class AsyncLocks {
   // Returns an asyncio future of the running event loop. Its result is the new lease as a dict, including the
   // ownership_ref that is needed to release it (lease_dict() in convert.h).
   // `timeout_ms`, `owner_lease` and the future's errors are those of LeaseManager::acquire(). The future also fails,
-  // with would_block, if kMaxWaiters requests are queued.
+  // with would_block, if kMaxWaiters requests are queued, or if it would have to wait after stop().
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
@@ -61,7 +61,8 @@ class AsyncLocks {
   };
 
   // Starts the retry thread unless it is running.
-  void start(const std::shared_ptr<BoundClient>& client);
+  void start(const std::shared_ptr<BoundClient>& client) RAGFS_REQUIRES(mutex_);
+  bool is_stopping();
   // The body of the retry thread.
   void run();
   // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
@@ -71,11 +72,12 @@ class AsyncLocks {
 
   Mutex mutex_;
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
+  size_t retrying_ RAGFS_GUARDED_BY(mutex_) = 0;  // waiters that try_all() has taken from waiters_
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   // Weak, because the retry thread would join itself if it dropped the last reference.
   std::weak_ptr<BoundClient> client_;
   LeaseManager& leases_;
-  std::thread thread_;
+  std::thread thread_ RAGFS_GUARDED_BY(mutex_);
   const pid_t owner_pid_ = ::getpid();
 };
 

@@ -50,9 +50,9 @@ void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, .
 void bind_locks(ClientClass& type);      // pathlock_*
 void bind_git(ClientClass& type);        // git_*; called by bind_mounts() if git support is built
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
-// Creates BoundClient::async_locks. `client` must outlive the result.
-std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client);
-// Stops the AsyncLocks thread of every client. Must run before the interpreter is finalized.
+// Creates the value of `client->async_locks`.
+std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client);
+// Stops the AsyncLocks thread of every client. Must run before the interpreter is finalized, with the GIL.
 void stop_async_locks();
 
 }  // namespace ragfs::python

@@ -68,7 +68,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   }
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
-  bound->async_locks = make_async_locks(*bound->client);
+  bound->async_locks = make_async_locks(bound);
   return bound;
 }
 
@@ -96,6 +96,5 @@ PYBIND11_MODULE(ragfs_python, module) {
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   // The threads of the asynchronous lock calls must stop before the interpreter is finalized.
-  py::module_::import("atexit").attr("register")(
-      py::cpp_function([] { rp::without_gil([] { rp::stop_async_locks(); }); }));
+  py::module_::import("atexit").attr("register")(py::cpp_function(&rp::stop_async_locks));
 }

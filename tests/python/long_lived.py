@@ -53,6 +53,19 @@ def exit_in_flight(root: str) -> None:
     asyncio.run(wait())
 
 
+def bounded_lock_waiters(root: str) -> None:
+    """The limit includes the waiters that the retry thread is working on."""
+    client = new_client(root, pathlock={"provider": "memory"})
+    client.pathlock_acquire_exact({}, "/local/held")
+
+    async def wait() -> None:
+        request = [{"path": "/local/held", "kind": "exact"}]
+        waiters = [client.pathlock_acquire_batch_async({}, request, 600.0) for _ in range(16_384 + 100)]
+        errors = [str(waiter.exception()) for waiter in waiters if waiter.done()]
+        assert len(errors) == 100 and "too many requests" in errors[0], (len(errors), errors[:1])
+    asyncio.run(wait())
+
+
 def fork_in_flight(root: str) -> None:
     """A child that is forked while other threads are in calls can use the inherited client and a new one."""
     client = new_client(root)
@@ -160,5 +173,6 @@ def fill(client) -> None:
 
 if __name__ == "__main__":
     {"exit_in_flight": exit_in_flight, "fork_in_flight": fork_in_flight, "flat_memory": flat_memory,
-     "releases_gil": releases_gil, "collected_client": collected_client}[sys.argv[2]](sys.argv[1])
+     "releases_gil": releases_gil, "collected_client": collected_client,
+     "bounded_lock_waiters": bounded_lock_waiters}[sys.argv[2]](sys.argv[1])
     print("done", flush=True)

@@ -3,13 +3,44 @@
 import pytest
 
 from support import reserved_port
-from workers import EMBEDDED, run_script
+from workers import EMBEDDED, run_python, run_script
 
 
 @pytest.mark.parametrize(
-    "name", ["exit_in_flight", "fork_in_flight", "flat_memory", "releases_gil", "collected_client"])
+    "name", ["exit_in_flight", "fork_in_flight", "flat_memory", "releases_gil", "collected_client",
+             "bounded_lock_waiters"])
 def test_process(name):
     run_script("long_lived.py", name, config=EMBEDDED)
+
+
+DROP_AT_EXIT = r"""
+import atexit, threading
+exiting = threading.Event()
+def drop():
+    exiting.wait()
+    while clients:
+        clients.pop()
+thread = threading.Thread(target=drop, daemon=True)
+thread.start()
+atexit.register(lambda: (thread.join(), print("done")))  # runs after the module's handler
+
+import asyncio, oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+clients = [ragfs_python.RAGFSBindingClient(config={"service_name": "s", "pathlock": {"provider": "memory"}})
+           for _ in range(20)]
+async def start_waiting():
+    for number, client in enumerate(clients):
+        client.mount("memfs", "/m", {})
+        client.pathlock_acquire_exact({}, f"/m/{number}")
+        client.pathlock_acquire_batch_async({}, [{"path": f"/m/{number}", "kind": "exact"}], 600.0)
+asyncio.run(start_waiting())
+atexit.register(exiting.set)  # runs before it
+"""
+
+
+def test_clients_are_dropped_while_the_interpreter_exits():
+    assert run_python("-c", DROP_AT_EXIT) == "done"
 
 
 def test_writes_after_close_are_visible():
