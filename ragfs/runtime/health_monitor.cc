@@ -23,6 +23,7 @@ constexpr int64_t kProbeIntervalMs = 2'000;
 constexpr int64_t kLongProbeIntervalMs = 10'000;  // where requests cost money, or an idle client would send none
 constexpr int64_t kBackendProbeTimeoutMs = 5'000;
 constexpr int64_t kProviderProbeTimeoutMs = 2'000;
+constexpr int64_t kFullWindowMs = 30'000;  // a provider counts as full for this long after it has rejected a put
 constexpr size_t kMaxKnownStates = 4096;
 // The names of the two targets that are not mounts.
 constexpr std::string_view kProviderTarget = "provider";
@@ -118,11 +119,27 @@ struct HealthMonitor::Target {
     return std::nullopt;
   }
 
+  // Returns an error if Redis has recently rejected a put for lack of memory. A probe cannot show that: a full server
+  // answers PING, and may even accept a small value. Requires the monitor's mutex.
+  std::optional<Error> recent_rejection(const CacheReport& cache) {
+    if (cache.provider != "redis") return std::nullopt;
+    const int64_t now_ms = Clock::system().monotonic_ns() / 1'000'000;
+    for (const auto& [kind, count] : cache.provider_errors) {
+      if (kind != kind_name(ErrorCode::full) || count <= rejections_seen) continue;
+      rejections_seen = count;
+      full_until_ms = now_ms + kFullWindowMs;
+    }
+    if (now_ms >= full_until_ms) return std::nullopt;
+    return Error{ErrorCode::full, fmt::format("Redis replied OOM in the last {} s", kFullWindowMs / 1'000)};
+  }
+
   const std::string name;  // a mount path, kProviderTarget or kLockServerTarget
   uint64_t mount_id = 0;   // MountStatus::id; 0 = not a mount
   Storage storage = Storage::redis;
   HealthProbe probe;
   uint64_t failures_seen = 0;  // failed calls at the start of the last probe; used only by the monitor's thread
+  uint64_t rejections_seen = 0;
+  int64_t full_until_ms = 0;  // monotonic time
 };
 
 HealthMonitor::HealthMonitor(const Instance& instance)
@@ -199,7 +216,10 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const Targets& targets = targets_;  // the thread-safety analysis does not follow the lock into a lambda
   const auto failure_of = [&](std::string_view name, uint64_t mount_id) -> std::optional<Error> {
     for (const auto& target : targets) {
-      if (target->name == name && target->mount_id == mount_id) return target->probe.latest().error;
+      if (target->name != name || target->mount_id != mount_id) continue;
+      const std::optional<Error> rejection = name == kProviderTarget ? target->recent_rejection(cache) : std::nullopt;
+      const std::optional<Error> failure = target->probe.latest().error;
+      return failure ? failure : rejection;
     }
     return std::nullopt;
   };

@@ -72,13 +72,18 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
     return as(down, "the provider could not be started; reading from the backends", "",
               "run `ragfs doctor` to see the cause, correct it, and restart");
   }
+  const bool is_full = failure && failure->code == ErrorCode::full;
   // Both causes share one reason, so that an outage is logged once.
-  if (failure || cache.state == "open" || cache.state == "probing") {
+  if ((failure && !is_full) || cache.state == "open" || cache.state == "probing") {
     const bool is_strict = config.failure_mode == "strict";
     return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
-              failure ? failure->text() : open_breaker_detail(cache), provider_hint(name));
+              failure && !is_full ? failure->text() : open_breaker_detail(cache), provider_hint(name));
   }
   if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
+  if (is_full) {
+    return as(degraded, "the provider is full and rejects new entries", failure->message,
+              name == "redis" ? "set an allkeys-* maxmemory-policy, or raise maxmemory" : provider_hint(name));
+  }
   return health;
 }
 

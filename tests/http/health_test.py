@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ragfs_server import HOST, Server, slow_search
-from support import wait_until
+from support import FULL, wait_until
 
 # Only a token with the admin or metrics scope sees the details of a problem.
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
@@ -63,6 +63,20 @@ def test_reports_unreachable_provider(redis):
         assert read()[2] == b"x", "reads go to the backend"
         redis.start()
         assert wait_until(lambda: read() and is_healthy(server)), f"healthy after the restart: {health(server)}"
+
+
+def test_reports_full_redis(redis):
+    cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    with Server(cache=cache) as server:
+        (server.data / "a").write_bytes(b"x")
+        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2] == b"x"  # noqa: E731
+        assert wait_until(lambda: is_healthy(server)), health(server)
+        redis.cli("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "1")
+        assert wait_until(lambda: read() and degraded_by(server, "cache provider redis", "is full")), health(server)
+        assert server.request("GET", "/ready")[0] == 200
+        if FULL:  # the state lasts 30 s
+            redis.cli("CONFIG", "SET", "maxmemory", "0")
+            assert wait_until(lambda: read() and is_healthy(server), 120), health(server)
 
 
 @pytest.mark.integration
