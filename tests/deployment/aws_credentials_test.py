@@ -169,6 +169,15 @@ def test_credential_process_needs_no_memfd(tmp_path, error):
     assert set(used) == {"process"}
 
 
+def test_long_output_of_credential_process_is_an_error(tmp_path):
+    issuer = Issuer(tmp_path, keys_named)
+    output = issuer.file(json.dumps({"Version": 1, **keys_named("process")}) + " " * (1 << 20))
+    with endpoint(lambda _: (200, {}, EMPTY_LISTING)) as url:
+        profile = issuer.profile(f"credential_process = cat '{output}'")
+        result = ragfs(*cli(tmp_path, url, "p"), "ls", "/local", env=profile)
+    assert result.returncode != 0 and "printed more than 1 MiB" in result.stderr, result.stderr
+
+
 def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):
     keys = session(minio)
     issuer = Issuer(tmp_path, lambda _: keys)

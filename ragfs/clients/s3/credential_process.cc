@@ -120,17 +120,19 @@ Result<std::string> run_credential_process(const std::string& command, Deadline 
   if (output.fd() < 0 || errors.fd() < 0) return std::unexpected(error_from_errno(errno, "memfd_create or /dev/shm"));
   const Result<pid_t> pid = spawn_with_output(words, output.fd(), errors.fd());
   if (!pid) return std::unexpected(pid.error());
+  const auto too_much_output = [&] { return fail(ErrorCode::config, words[0] + " printed more than 1 MiB"); };
   int status = 0;  // stays 0 if the application ignores SIGCHLD; the caller then relies on the output
   while (::waitpid(*pid, &status, WNOHANG) == 0) {
     const bool too_large = output.is_too_large() || errors.is_too_large();
     if (too_large || deadline.expired() || should_abandon_wait()) {
       ::kill(*pid, SIGKILL);
       while (::waitpid(*pid, nullptr, 0) < 0 && errno == EINTR) continue;
-      if (too_large) return fail(ErrorCode::config, words[0] + " printed more than 1 MiB");
+      if (too_large) return too_much_output();
       return fail(ErrorCode::timeout, words[0] + " did not exit in time");
     }
     ::poll(nullptr, 0, kExitPollMs);
   }
+  if (output.is_too_large()) return too_much_output();
   if (status == 0) return output.text();
   std::string message = errors.text().substr(0, kMaxQuotedErrorBytes);
   while (message.ends_with('\n')) message.pop_back();
