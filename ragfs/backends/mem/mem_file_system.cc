@@ -149,7 +149,11 @@ void MemFileSystem::destroy(std::string_view name, std::unique_ptr<MemNode> node
   used_entries_ -= usage.entries;
 }
 
-std::unique_ptr<MemNode> MemFileSystem::move_node(PathView from, PathView to) {
+Result<std::unique_ptr<MemNode>> MemFileSystem::move_node(PathView from, PathView to) {
+  if (mem_find(*root_, to) == nullptr) {  // otherwise the new name is already counted
+    auto fits = check_capacity(mem_node_cost(from.name()), mem_node_cost(to.name()), 0, to);
+    if (!fits) return std::unexpected(std::move(fits.error()));
+  }
   std::unique_ptr<MemNode> source = detach(from);
   used_bytes_ += mem_node_cost(to.name());
   used_bytes_ -= mem_node_cost(from.name());
@@ -380,7 +384,9 @@ FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from,
     }
     auto allowed = check_rename_target(from, to, *source, mem_find(*root_, to));
     if (!allowed) return allowed;
-    replaced = move_node(from, to);
+    auto moved = move_node(from, to);
+    if (!moved) return std::unexpected(std::move(moved.error()));
+    replaced = *std::move(moved);
   }
   destroy(to.name(), std::move(replaced));
   return {};
@@ -400,7 +406,9 @@ FlaggedResult<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from
     if (auto parent = mem_find_parent(*root_, to); !parent) return std::unexpected(std::move(parent.error()));
     const MemNode* target = mem_find(*root_, to);
     if (target != nullptr && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-    replaced = move_node(from, to);
+    auto moved = move_node(from, to);
+    if (!moved) return std::unexpected(std::move(moved.error()));
+    replaced = *std::move(moved);
   }
   destroy(to.name(), std::move(replaced));
   return {};

@@ -74,8 +74,9 @@ class MemFileSystem final : public FileSystem {
   std::unique_ptr<MemNode> detach(PathView path) RAGFS_REQUIRES(lock_);
   // Frees a detached subtree and subtracts it from the usage.
   void destroy(std::string_view name, std::unique_ptr<MemNode> node);
-  // Moves `from` to `to` and returns the replaced node, if any. The caller has validated the move.
-  std::unique_ptr<MemNode> move_node(PathView from, PathView to) RAGFS_REQUIRES(lock_);
+  // Moves `from` to `to` and returns the replaced node, if any. The caller has validated the paths.
+  // Errors: full (the new name is longer).
+  Result<std::unique_ptr<MemNode>> move_node(PathView from, PathView to) RAGFS_REQUIRES(lock_);
   // Replaces the content and updates time, version and usage. The caller has called check_capacity().
   void set_content(MemNode& node, MemContent content) RAGFS_REQUIRES(lock_);
   // Writes `data` at `start`. Errors: full, invalid_operation.

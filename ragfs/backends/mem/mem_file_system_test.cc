@@ -46,6 +46,17 @@ TEST_F(MemFileSystemTest, WriteBeyondCapacityChangesNothing) {
   EXPECT_EQ(put(*fs, "/f", std::string(9'000, 'c')), kOk) << "the replaced content no longer counts";
 }
 
+TEST_F(MemFileSystemTest, LongerNameCountsAgainstTheCapacity) {
+  auto fs = open_fs(mem_node_cost("a") + mem_node_cost("long"));
+  ASSERT_EQ(put(*fs, "/a", ""), kOk);
+  ASSERT_EQ(put(*fs, "/long", ""), kOk);
+  for (const Result<void>& moved : {fs->rename(ctx, P("/a"), P("/ab")), fs->replace(ctx, P("/a"), P("/ab"))}) {
+    EXPECT_EQ(moved ? kOk : moved.error().code, ErrorCode::full);
+  }
+  EXPECT_TRUE(fs->rename(ctx, P("/a"), P("/b")));
+  EXPECT_TRUE(fs->rename(ctx, P("/b"), P("/long")));
+}
+
 TEST_F(MemFileSystemTest, EnforcesMaxEntries) {
   auto fs = open_fs(1 << 20, 3);
   ASSERT_TRUE(fs->mkdir(ctx, P("/d"), 0755));
