@@ -36,11 +36,15 @@ class HotKeys {
   HotKeys();
 
   // Returns the weight with which to record this read, or 0 to skip it. The first kUnsampledReads are all recorded, so
-  // that light traffic is counted exactly. After that, each thread records one read in kSampleOneIn.
+  // that light traffic is counted exactly. After that, each thread records one read of every kSampleOneIn. Its
+  // position in that block varies, because a fixed one would always hit the same file of a loop.
   uint64_t sample() const noexcept {
     if (recorded_.load(std::memory_order_relaxed) < kUnsampledReads) return 1;
     thread_local uint32_t reads = 0;
-    return ++reads % kSampleOneIn == 0 ? kSampleOneIn : 0;
+    const uint32_t block = ++reads / kSampleOneIn;
+    const uint32_t position = (block * 0x9e3779b9U) >> 24;  // Fibonacci hashing
+    static_assert(kSampleOneIn == 1 << 8);
+    return reads % kSampleOneIn == position ? kSampleOneIn : 0;
   }
   void record(PathView path, ObjectKind kind, uint64_t reads);  // `reads` is the weight from sample()
   // The hottest keys at and below `path`, hottest first.

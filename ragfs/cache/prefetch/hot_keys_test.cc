@@ -68,6 +68,19 @@ TEST(HotKeysTest, OldCountsDecay) {
   for (const HotKey& key : top) EXPECT_TRUE(key.path != "/a/old" || key.reads < 10) << key.reads;
 }
 
+TEST(HotKeysTest, SamplesEveryFileOfALoop) {
+  for (const size_t files : {2U, 3U, 16U}) {
+    HotKeys keys;
+    for (size_t i = 0; i < files * 20'000; ++i) {
+      if (const uint64_t reads = keys.sample())
+        keys.record(P(fmt::format("/a/{}", i % files)), ObjectKind::file, reads);
+    }
+    const auto top = keys.top(PathView(), files);
+    ASSERT_EQ(top.size(), files);
+    for (const HotKey& key : top) EXPECT_NEAR(static_cast<double>(key.reads), 20'000, 10'000) << key.path;
+  }
+}
+
 TEST(HotKeysTest, SampleWeightsAddUpToTheReadCount) {
   HotKeys keys;
   uint64_t recorded = 0;
