@@ -66,7 +66,7 @@ ragfs_test(mooncake_fence FOLDERS tests/mooncake_fence SOURCES faults/fault_disk
 ragfs_test(recovery FOLDERS tests/recovery DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
 ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)
 ragfs_test(s3 FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
-ragfs_test(sql FOLDERS tests/sql DEPS ragfs_stress ragfs_test_servers)
+ragfs_test(sql FOLDERS tests/sql DEPS ragfs_openviking_client ragfs_stress ragfs_test_servers)
 
 if(TARGET yuanrong_sdk)
   # This test needs only the SDK's headers.

@@ -54,8 +54,9 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
   if (FileSystem* const fs = location.mount.file_system.get()) {
-    if (!tree && fs->traits().implicit_directories && fs->traits().recursive_listing) {
-      // The name alone is not worth a request to an object store, so an unknown path counts as a file.
+    const FileSystemTraits& traits = fs->traits();
+    if (!tree && (traits.recursive_listing || (traits.type == "sqlfs" && !traits.process_local))) {
+      // The name alone is not worth a request to an object store or a database, so an unknown path counts as a file.
       const std::optional<FileInfo> cached = fs->try_stat(Context(), location.in_mount());
       is_dir = cached && cached->is_dir();
     } else if (const auto info = fs->stat(Context(), location.in_mount())) {

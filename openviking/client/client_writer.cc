@@ -34,6 +34,12 @@ std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
 // Whether an operation creates missing parent directories. Upstream creates none if automatic locks are disabled.
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
+// For creating a parent that the backend has reported as missing. The cache may not have noticed an outside removal.
+Context without_cache(Context ctx) {
+  ctx.bypass_cache = true;
+  return ctx;
+}
+
 }  // namespace
 
 template <typename Operation>
@@ -41,7 +47,7 @@ auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& location
   auto result = operation();
   if (result || !is_missing(result.error()) || !creates_parents(ctx)) return result;
   if (location.mount.file_system->traits().control) return result;
-  auto created = table_.ensure_parent_dirs(ctx, location.path, kDefaultDirMode);
+  auto created = table_.ensure_parent_dirs(without_cache(ctx), location.path, kDefaultDirMode);
   if (!created) {
     result = std::unexpected(std::move(created.error()));
     return result;
@@ -174,7 +180,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   if (!removal) return std::unexpected(std::move(removal.error()));
   auto result = table_.rename(ctx, source.path, target.path);
   if (!result && is_missing(result.error()) && source_info && creates_parents(ctx)) {
-    auto created = table_.ensure_parent_dirs(ctx, target.path, kDefaultDirMode);
+    auto created = table_.ensure_parent_dirs(without_cache(ctx), target.path, kDefaultDirMode);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
     result = table_.rename(ctx, source.path, target.path);
   }

@@ -37,7 +37,7 @@ AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillC
       hints_(hints),
       directories_(directories),
       traits_(mount.backend().traits()),
-      is_remote_(ragfs::is_remote(traits_)) {}
+      lists_at_first_miss_(is_remote(traits_) || is_database(traits_)) {}
 
 // --- Cached listings ---
 
@@ -83,7 +83,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
       return {std::nullopt, dir};
     }
     if (answer && *answer && (*answer)->is_dir()) {
-      directories_.add(path, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
+      directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
     // If the parent's listing cannot answer, no other one can.
     return {std::move(answer), child == path ? path : path.parent()};
@@ -98,7 +98,7 @@ AncestorListings::Search AncestorListings::search_memory(PathView path) const {
 CachedStat AncestorListings::try_stat(PathView path) const { return search_memory(path).answer; }
 
 bool AncestorListings::try_not_found(const MountPath& target) const {
-  return (is_remote_ || hints_.get(target.at.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
+  return (lists_at_first_miss_ || hints_.get(target.at.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
 }
 
 CachedStat AncestorListings::find(const Context& ctx, const MountPath& target) {
@@ -127,7 +127,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) 
   if (path.is_root() || !target.at.make_current(ctx.deadline)) return std::nullopt;
   Search found = search_memory(path);
   if (found.answer || found.to_fetch == path) return remember(target, std::move(found.answer));
-  if (!is_remote_ && hints_.get(target.at.absence_id()) == kNothing) {
+  if (!lists_at_first_miss_ && hints_.get(target.at.absence_id()) == kNothing) {
     hints_.set(target.at.absence_id(), kMissed);
     return std::nullopt;
   }
@@ -182,7 +182,7 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
   Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, target, path);
   if (listing) {
     const size_t entries = (*listing)->size();
-    const size_t cost = entries / (is_remote_ ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
+    const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
     // A backend need not honor the bound.
     hints_.set(key, static_cast<uint32_t>(cost) + (entries > kMaxFetchedEntries ? kMissesIfUncacheable : 0));
   } else if (const ErrorCode code = listing.error().code; !is_absence(code)) {
@@ -197,7 +197,8 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 
 bool AncestorListings::is_absent(const Context& ctx, const MountPath& target) {
   if (hints_.get(target.at.absence_id()) < kAbsent) {
-    return is_remote_ && target.at.make_current(ctx.deadline) && says_absent(remember(target, try_stat(target.path)));
+    return lists_at_first_miss_ && target.at.make_current(ctx.deadline) &&
+           says_absent(remember(target, try_stat(target.path)));
   }
   CachedStat answer = find(ctx, target);
   if (!answer) answer = fetch(ctx, target);
@@ -207,7 +208,7 @@ bool AncestorListings::is_absent(const Context& ctx, const MountPath& target) {
 void AncestorListings::on_not_found(const Context& ctx, const MountPath& target) {
   if (hints_.get(target.at.absence_id()) >= kAbsent) return;  // is_absent() has tried
   hints_.set(target.at.absence_id(), kAbsent);
-  if (is_remote_) (void)fetch(ctx, target);
+  if (lists_at_first_miss_) (void)fetch(ctx, target);
 }
 
 }  // namespace ragfs

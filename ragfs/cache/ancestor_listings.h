@@ -2,9 +2,9 @@
 //
 // A path cannot appear without a mutation that invalidates that listing, so an answer is as valid as the listing.
 // Heuristics decide only when a missing listing is fetched:
-// - A remote backend is listed at the first miss, because a listing costs about as much as a stat. A local one is
-//   listed when a path misses again. Its first read never uses a listing, and so finds a file that another program
-//   has just created.
+// - S3 and databases are listed at the first miss, because a small listing costs about as much as a stat. A local
+//   directory is listed when a path misses again. Its first read never uses a listing, and so finds a file that another
+//   program has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
 // - A directory that is too large or cannot be cached is left alone for many misses. Backends stop listing it early.
 // Each search starts in KnownDirectories, and adds a directory that it finds in a listing.
@@ -45,7 +45,7 @@ class AncestorListings {
 
   // Answers from one listing. Empty if it cannot; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
-  bool is_remote() const { return is_remote_; }
+  bool lists_at_first_miss() const { return lists_at_first_miss_; }
 
  private:
   // What happened to the last calls for a path.
@@ -74,7 +74,7 @@ class AncestorListings {
   PathHints& hints_;  // a History by absence_id(), and the misses until a directory's next fetch by its complement
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;
-  const bool is_remote_;
+  const bool lists_at_first_miss_;
 };
 
 }  // namespace ragfs

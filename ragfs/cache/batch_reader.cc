@@ -159,7 +159,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
       const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
       if (serve(i, file ? &*file : nullptr)) return;
     }
-    results[i] = reads_.load_stat(ctx, paths[i]);
+    results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
   });
   return results;
 }

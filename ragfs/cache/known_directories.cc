@@ -16,6 +16,7 @@ KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& c
     : mount_(mount),
       clock_(clock),
       is_object_store_(is_object_store(mount.backend().traits())),
+      is_database_(is_database(mount.backend().traits())),
       has_markers_(has_markers) {}
 
 KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
@@ -23,7 +24,8 @@ KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shar
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const MountPath directory(mount_, path);
   return directory.at.is_current() && directory.at.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
-         MountPath(mount_, entry.known_path).at.check_path(entry.known_path_stamp) == Freshness::valid &&
+         (is_database_ ||
+          MountPath(mount_, entry.known_path).at.check_path(entry.known_path_stamp) == Freshness::valid) &&
          !clock_.has_age(entry.time_ns, mount_.max_age_ns()) && !mount_.root_moved();
 }
 
@@ -33,15 +35,21 @@ std::optional<FileInfo> KnownDirectories::find(PathView path) {
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
   if (found == shard.entries.end() || !is_valid(path, found->second)) return std::nullopt;
-  return FileInfo{.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
+  const Entry& entry = found->second;
+  return FileInfo{.name = std::string(path.is_root() ? "/" : path.name()),
+                  .size = entry.size,
+                  .mode = entry.mode,
+                  .mtime_ns = entry.mtime_ns,
+                  .kind = FileKind::directory};
 }
 
-void KnownDirectories::add(PathView path, Stamp stamp, int64_t time_ns) {
-  if (!is_object_store_ || stamp.epoch == 0 || path.is_root() || !mount_.serves(path)) return;
+void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
+  if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) || !mount_.serves(path)) return;
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
-  shard.entries.insert_or_assign(std::string(path.text()), Entry{stamp, time_ns, Path(path), stamp});
+  shard.entries.insert_or_assign(std::string(path.text()),
+                                 Entry{info.mode, info.mtime_ns, info.size, stamp, time_ns, Path(path), stamp});
 }
 
 // An ancestor without an entry gets none, because the store may also have a file of that name.
@@ -59,7 +67,7 @@ void KnownDirectories::on_written(PathView path, Stamp commit) {
 
 void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
   if (!has_markers_) return;
-  add(path, commit, began_ns);
+  add(path, FileInfo{.name = {}, .mode = kDefaultDirMode}, commit, began_ns);
   on_written(path, commit);
 }
 

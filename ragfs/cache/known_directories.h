@@ -1,12 +1,15 @@
-// KnownDirectories: remembers that directories of an object store exist, while files in and beside them change.
+// KnownDirectories: remembers that directories exist, while files in and beside them change.
 //
-// In such a store, every mutation invalidates the listings of all its ancestors, so a writer cannot use them. An entry
-// of this table instead consists of two facts, each with a stamp that is validated against the invalidation log:
+// In an object store, every mutation invalidates the listings of all its ancestors, so a writer cannot use them. An
+// entry of this table instead consists of two facts, each with a stamp that is validated against the invalidation log:
 // - The path is a directory. This ends with a mutation of that path or of an enclosing subtree.
 // - A "known path" at or below the path exists, so the directory has not disappeared with its last key. This ends
 //   with a mutation of the known path, of anything below it, or of an enclosing subtree.
 // The first known path is the directory itself. Each file or directory that this process creates below it becomes the
 // next one. That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
+//
+// In a database, a directory is a row that does not change with its children, so the first fact is sufficient. The
+// entry holds the row's attributes. The root has an entry too, because no listing describes it.
 // Bounds: 8,192 entries; a full shard is cleared.
 // Thread-safety: all methods may be called from any thread. None of them waits for I/O.
 #pragma once
@@ -28,18 +31,25 @@ class KnownDirectories {
   // `has_markers`: as in CachedMountConfig.
   KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers);
 
-  bool is_enabled() const { return is_object_store_ && mount_.uses_cache(); }
+  bool is_enabled() const { return (is_object_store_ || is_database_) && mount_.uses_cache(); }
+  // True if the entries depend on known paths, which mutations should then report.
+  bool uses_known_paths() const { return is_object_store_ && mount_.uses_cache(); }
+  bool has_markers() const { return has_markers_; }
+  bool includes_root() const { return is_database_; }
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
   std::optional<FileInfo> find(PathView path);
 
   // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
-  void add(PathView path, Stamp stamp, int64_t time_ns);
+  void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
   // These two follow a successful mutation. `commit` must come from Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
 
  private:
   struct Entry {
+    uint32_t mode;
+    int64_t mtime_ns;
+    uint64_t size;
     Stamp stamp;
     int64_t time_ns;
     Path known_path;
@@ -58,6 +68,7 @@ class KnownDirectories {
   const MountState& mount_;
   const DomainClock& clock_;
   const bool is_object_store_;
+  const bool is_database_;
   const bool has_markers_;
   std::array<Shard, kShards> shards_;
 };

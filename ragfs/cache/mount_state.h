@@ -43,6 +43,8 @@ inline bool is_remote(const FileSystemTraits& traits) {
   return traits.recursive_listing || traits.late_apply_bound_ms > 0;
 }
 
+inline bool is_database(const FileSystemTraits& traits) { return traits.type == "sqlfs"; }
+
 class MountState {
  public:
   // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.

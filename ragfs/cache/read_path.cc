@@ -283,11 +283,16 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
   const ReadStart start = fills_.begin_fill(target.at, ctx.deadline);
   Result<FileInfo> info = mount_.backend().stat(ctx, path);
-  if (info && info->is_dir() && !info->aliased) directories_.add(path, start.stamp, start.time_ns);
+  if (info && info->is_dir() && !info->aliased) directories_.add(path, *info, start.stamp, start.time_ns);
   return info;
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
+  if (path.is_root() && may_answer_stat(ctx, path)) {
+    const Result<FileInfo> root = stat(ctx, path);  // unlike the backend's exists(), this fills the cache
+    if (!root) return std::unexpected(root.error());
+    return true;
+  }
   CachedStat cached = stat_from_cache(ctx, path);
   mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
   if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, MountPath(mount_, path));
@@ -295,12 +300,11 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   return cached->has_value();
 }
 
-bool ReadPath::is_known_remote_directory(const Context& ctx, PathView path) {
-  if (!ancestors_.is_remote() || !may_answer_stat(ctx, path)) return false;
+bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
+  if (!ancestors_.lists_at_first_miss() || !may_answer_stat(ctx, path)) return false;
   const MountPath target(mount_, path);
-  if (find(ctx, target, ObjectKind::listing)) return true;
-  const CachedStat listed = ancestors_.find(ctx, target);
-  return listed && *listed && (*listed)->is_dir();
+  const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
+  return (listed && *listed && (*listed)->is_dir()) || find(ctx, target, ObjectKind::listing).has_value();
 }
 
 }  // namespace ragfs

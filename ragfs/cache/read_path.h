@@ -76,8 +76,8 @@ class ReadPath {
   }
   // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
   Result<FileInfo> load_stat(const Context& ctx, PathView path);
-  // True if a remote backend's cached listings show that `path` is a directory.
-  bool is_known_remote_directory(const Context& ctx, PathView path);
+  // True if the cache shows that `path` is a directory. Always false for a local directory, whose stat is as cheap.
+  bool is_known_directory(const Context& ctx, PathView path);
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
   // for batches and walks.
@@ -101,7 +101,7 @@ class ReadPath {
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const MountPath& target);
   bool may_answer_stat(const Context& ctx, PathView path) const {
-    return !path.is_root() && !ctx.bypass_cache && mount_.serves(path);
+    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass_cache && mount_.serves(path);
   }
 
   MountState& mount_;

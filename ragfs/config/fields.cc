@@ -53,7 +53,7 @@ const Section& mount_fields() {
               .help(
                   "Run `grep` on cached listings and read its files through the cache. If false, the backend searches "
                   "and nothing is added to the cache; localfs still uses files that are cached in memory. The results "
-                  "are the same. Default: true for s3fs, where each file costs a request, otherwise false."),
+                  "are the same. Default: true for s3fs, and for sqlfs except in a single command or with `shared`."),
       },
       {{"backups", "replicating a mount to other backends (multi-write) is not supported yet"}}};
   return spec;

@@ -207,7 +207,10 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
   return files;
 }
 
-Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) {
+Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs, uint32_t max_entries) {
+  const bool is_bounded = dirs.size() == 1 && max_entries != UINT32_MAX;
+  const uint64_t max_rows = uint64_t{max_entries} + 1;  // including the directory itself
+  const std::string limit = is_bounded ? fmt::format(" LIMIT {}", max_rows + 1) : "";
   std::vector<SqlListing> listings(dirs.size());
   std::map<std::string, size_t, std::less<>> first_index;  // index in `dirs`, by dir_key()
   std::vector<size_t> unique_dirs;
@@ -228,10 +231,11 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
     // row of a directory itself and 1 for a child.
     auto result = run(dirs[unique_dirs[at]],
                       fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
-                                  "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'",
-                                  kEntryColumns, list),
+                                  "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'{2}",
+                                  kEntryColumns, list, limit),
                       params);
     if (!result) return std::unexpected(std::move(result.error()));
+    if (is_bounded && result->rows.size() > max_rows) return fail_at(ErrorCode::too_large, dirs.front());
     for (const Row& row : result->rows) {
       if (!PathView::is_normal(row[1].text)) continue;  // a malformed path written by another program
       const bool is_child = row[0].number == 1;

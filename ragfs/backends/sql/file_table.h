@@ -65,7 +65,8 @@ class FileTable {
   // Returns the rows that exist, in no particular order. `paths` may contain duplicates.
   Result<std::vector<SqlFile>> find_many(std::span<const PathView> paths, bool with_data);
   // Returns one listing per directory, in input order.
-  Result<std::vector<SqlListing>> list(std::span<const PathView> dirs);
+  // Errors: too_large if `dirs` is a single directory with more than `max_entries` children.
+  Result<std::vector<SqlListing>> list(std::span<const PathView> dirs, uint32_t max_entries);
   // Returns a file's entry and a byte range of its content; `size == 0` reads to the end.
   // Errors: not_found, is_a_directory, io (the file was replaced during every attempt).
   Result<SqlFile> read(PathView path, uint64_t offset = 0, uint64_t size = 0);

@@ -62,7 +62,7 @@ FlaggedResult<std::vector<FileInfo>> SqlFileSystem::read_dir(const Context& ctx,
 std::vector<Result<std::vector<FileInfo>>> SqlFileSystem::read_dir_many(const Context& ctx,
                                                                         std::span<const PathView> paths) {
   using Listing = Result<std::vector<FileInfo>>;
-  auto listings = query(ctx, [&](FileTable& table) { return table.list(paths); });
+  auto listings = query(ctx, [&](FileTable& table) { return table.list(paths, ctx.max_listing_entries); });
   if (!listings) return {paths.size(), Listing(std::unexpected(listings.error()))};
   std::vector<Listing> results;
   results.reserve(paths.size());
