@@ -71,6 +71,9 @@ struct Context {
   // The call is speculative: objects that it caches must not evict objects that have been used.
   bool is_prefetch = false;
 
+  // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
+  bool expects_absent = false;
+
   // The caller has no use for a larger listing, so read_dir() may stop early and fail with too_large.
   uint32_t max_listing_entries = std::numeric_limits<uint32_t>::max();
 

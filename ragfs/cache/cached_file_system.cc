@@ -31,8 +31,8 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_,
              read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
-      walker_(mount_, reads_, batches_, domain_->fills(), config, domain_->tiers().has_memory_tier(),
-              read_ahead_.get()),
+      walker_(mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
+              domain_->tiers().has_memory_tier(), read_ahead_.get()),
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {}
 
@@ -40,8 +40,8 @@ CachedFileSystem::~CachedFileSystem() = default;
 
 FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   // An object store rejects any other mode, even if the directory exists.
-  const bool may_skip = directories_.is_enabled() && mode == kDefaultDirMode && !ctx.bypass_cache;
-  if (may_skip && reads_.is_known_remote_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
+  const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass_cache;
+  if (may_skip && reads_.is_known_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
   FlaggedResult<void> made = writes_.mkdir(ctx, path, mode);
   // The error does not say whether the path is a directory. The stat finds out, for the next call.
   const bool exists = !made && made.error().code == ErrorCode::already_exists;

@@ -18,7 +18,7 @@ class TreeWalker {
  public:
   // `has_memory_tier`: entries can be found in this process's memory, without blocking. grep_without_filling() uses
   // cached files only if it is true. `read_ahead` may be nullptr.
-  TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
+  TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills, PathHints& hints,
              const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead);
 
   // As in FileSystem.
@@ -45,6 +45,7 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
+  PathHints& hints_;         // marks the trees that one request could not list
   const bool cached_walks_;  // tree and glob use cached listings; otherwise the backend runs them
   const bool cached_grep_;   // grep reads files through the cache and fills it
   const bool has_memory_tier_;

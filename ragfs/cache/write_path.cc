@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/listing_update.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 
 namespace ragfs {
@@ -70,7 +71,7 @@ class WritePath::Write {
   R run(std::span<const Change> changes, const Call& call_backend) {
     // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
     constexpr bool kWritesFiles = std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>;
-    const bool proves_existence = writes_.directories_.is_enabled() && (kWritesFiles || changes.front().is_mkdir);
+    const bool proves_existence = writes_.directories_.uses_known_paths() && (kWritesFiles || changes.front().is_mkdir);
     if (const Result<void> begun = begin(changes, proves_existence); !begun) {
       return fail_all<R>(changes.size(), begun.error());
     }
@@ -107,8 +108,12 @@ class WritePath::Write {
         if (one.has_value()) one = std::unexpected(published.error());
       }
     }
+    if (listings_ && results.front().has_value() && !aliased && !late) update_listings(results.front(), began_ns);
     return result;
   }
+
+  // During the backend call: true if the cached listings showed that the path did not exist.
+  bool was_absent() const { return listings_ && listings_->was_absent(); }
 
   template <typename Call>
   auto run(const MountPath& target, const Call& call_backend) {
@@ -130,12 +135,18 @@ class WritePath::Write {
 
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
+    const bool adds_entry =
+        proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
+    const size_t log_objects = adds_entry ? plan_.log_objects().size() : 0;
     if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
     // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
     // the directory is renamed or removed, the keys no longer identify the affected entries.
     whole_backend_ = writes_.mount_.root_moved();
     if (whole_backend_) {
       if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
+    }
+    if (adds_entry && !whole_backend_) {
+      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().target->path, log_objects);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_->begin(has_content || proves_existence, deadline);
@@ -147,6 +158,17 @@ class WritePath::Write {
     if (!commit) return;
     if (change.is_mkdir) return writes_.directories_.on_mkdir(change.target->path, *commit, began_ns);
     writes_.directories_.on_written(change.target->path, *commit);
+  }
+
+  template <typename R>
+  void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
+    const std::optional<Stamp> commit = mutation_->undisturbed_commit();
+    if (!commit) return;
+    if constexpr (std::same_as<R, Result<WriteResult>>) {
+      listings_->on_written(ctx_, result->meta, *commit);
+    } else {
+      listings_->on_mkdir(ctx_, *commit, began_ns);
+    }
   }
 
   void discover_real_location(PathView path) {
@@ -176,6 +198,7 @@ class WritePath::Write {
   const Context& ctx_;
   MutationPlan plan_;  // until begin()
   std::optional<Mutation> mutation_;
+  std::optional<ListingUpdate> listings_;  // for one file write or mkdir in an object store
   bool whole_backend_ = false;
 };
 
@@ -216,7 +239,12 @@ FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t
   const MountPath target(mount_, path);
   const Change change{.target = &target, .is_mkdir = true};
   Write write(*this, ctx, plan_path(target));
-  return write.run(std::span(&change, 1), [&] { return backend_.mkdir(ctx, path, mode); });
+  return write.run(std::span(&change, 1), [&] {
+    if (!write.was_absent() || ctx.bypass_cache) return backend_.mkdir(ctx, path, mode);
+    Context hinted = ctx;
+    hinted.expects_absent = true;
+    return backend_.mkdir(hinted, path, mode);
+  });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
@@ -264,8 +292,12 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
   const FileSystemTraits& traits = backend_.traits();
   if (traits.implicit_directories && traits.recursive_listing) return backend_.ensure_parent_dirs(ctx, path, mode);
   // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
-  if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) return {};
   const MountPath target(mount_, path);
+  const ReadStart start = directories_.is_enabled() ? domain_.fills().begin_fill(target.at, ctx.deadline) : ReadStart();
+  if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) {
+    directories_.add(path.parent(), *parent, start.stamp, start.time_ns);
+    return {};
+  }
   MutationPlan plan = new_plan();
   plan.lock(target.at.path, PathLockKind::exact);
   plan.affect_ancestors(target.at.path);

@@ -61,7 +61,8 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
     abstracts = {"ls": [f"ls/d{i}/.abstract.md" for i in range(6)],
                  "tree": [f"tree/{name}/.abstract.md" for name in ("a", "a/b", "a/b/c", "d")]}
     tree = {name: name.encode() for names in abstracts.values() for name in names}
-    source = make_tree(tmp_path / "source", {**tree, "tree/bare/page.md": b"", "ls/d0/.overview.md": b""})
+    source = make_tree(tmp_path / "source", {**tree, "tree/bare/page.md": b"", "tree/page.md": b"page",
+                                             "ls/d0/.overview.md": b""})
     ragfs("--root", s3_root, "import", source, "/")
     sent.clear()
     ragfs("--root", s3_root, "ls", "/ls")
@@ -76,6 +77,10 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
             for name in names:
                 assert request(f"/api/v1/files?path=/{name}") == name
             assert sorted(sent.of("GET", ".md")) == sorted(f"/tree/some/prefix/{name}" for name in names)
+        sent.clear()
+        assert request("/api/v1/files?path=/tree/page.md") == "page"
+        assert [path for _, path, _ in sent if not path.endswith(("epoch", "health"))] == [
+            "/tree/some/prefix/tree/page.md"], "a listed file costs one GET"
     with serving("--root", source) as (_, request):
         request("/api/v1/directories?path=/ls")
         assert counter(request, "prefetch_triggered") == 0, "a local directory is not prefetched"

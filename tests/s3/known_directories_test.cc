@@ -1,53 +1,13 @@
 // A directory in S3 stays known while its files change, but not after any node may have removed it.
-#include <future>
-
-#include "ragfs/base/pause_point.h"
-#include "ragfs/cache/cached_file_system.h"
-#include "ragfs/coordination/ring_log.h"
-#include "tests/s3/s3_fixture.h"
+#include "tests/s3/two_nodes_fixture.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs::s3_test {
 namespace {
 
-class SharedRingSource final : public LogSource {
- public:
-  explicit SharedRingSource(std::shared_ptr<InvalidationLog> ring)
-      : grant_{.epoch = 1, .mode = CoordinationMode::host, .log = std::move(ring)} {}
-  Result<LogGrant> acquire(LogNeed, uint64_t, Deadline) override { return grant_; }
-
- private:
-  const LogGrant grant_;
-};
-
-// `ours` and `theirs` are two nodes with one log. `fs` is another program.
-class S3KnownDirectories : public S3Test {
+class S3KnownDirectories : public S3TwoNodes {
  protected:
-  void SetUp() override {
-    open();
-    mount.revalidate_ms = 60'000;
-    mount.has_markers = true;
-    mount.use.make_coordinator = [ring = private_ring()](CoordinatorOptions options) {
-      return std::make_shared<Coordinator>(std::make_unique<SharedRingSource>(ring), std::move(options));
-    };
-    ours = open_node();
-    theirs = open_node();
-  }
-
-  std::unique_ptr<CachedFileSystem> open_node() {
-    CoherenceConfig coherence;
-    coherence.guard.operation_timeout_ms = 10'000;
-    auto domain = std::make_shared<CoherenceDomain>(coherence, std::make_shared<ScriptedProvider>(), clock);
-    return std::make_unique<CachedFileSystem>(s3::S3FileSystem::open(config).value(), std::move(domain), mount);
-  }
-  void write(FileSystem& node, std::string_view path) {
-    EXPECT_EQ(kind(node.write(ctx, P(path), "x", 0, WriteFlag::create)), "ok") << path;
-  }
-  std::string mkdir(std::string_view path) { return kind(ours->mkdir(ctx, P(path), kDefaultDirMode)); }
-  std::string stat(std::string_view path) {
-    const Result<FileInfo> info = ours->stat(ctx, P(path));
-    return !info ? kind(info) : info->is_dir() ? "directory" : "file";
-  }
+  std::shared_ptr<CacheProvider> make_provider() override { return std::make_shared<ScriptedProvider>(); }
   void expect_known(std::string_view path) {
     const FileInfo expected = fs->stat(ctx, P(path)).value();
     const uint64_t requests = count_requests([&] {
@@ -63,21 +23,6 @@ class S3KnownDirectories : public S3Test {
     write(*ours, dir + "/f");
     expect_known(dir);
   }
-  // Runs `first` up to the pause point, then `second`, and then the rest of `first`.
-  template <typename First, typename Second>
-  void interleave(std::string_view point, First first, Second second) {
-    const auto pause = PausePoints::arm(point);
-    const auto running = std::async(std::launch::async, first);
-    EXPECT_TRUE(pause->wait_for_arrival());
-    second();
-    pause->release();
-    running.wait();
-  }
-
-  ManualClock clock;
-  CachedMountConfig mount;
-  std::unique_ptr<CachedFileSystem> ours;
-  std::unique_ptr<CachedFileSystem> theirs;
 };
 
 TEST_F(S3KnownDirectories, OutlastMutationsInAndBesideThem) {

@@ -94,10 +94,12 @@ class Bucket {
   using PageSink = std::function<bool(ListingPage&&)>;
   // Passes each page to `on_page` until it returns false. Keys up to and including `after` may be skipped.
   // On a hierarchical store, a listing without `by_directory` is assembled from one listing per directory.
+  // `first` is the response to list_request(), if the caller has already sent that together with other requests.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
-                    const std::string& after = "") const;
+                    const std::string& after = "", std::optional<Result<S3Response>> first = {}) const;
   // Lists all objects whose keys start with `prefix`.
-  Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
+  Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix,
+                                                  std::optional<Result<S3Response>> first = {}) const;
 
   // At least `count` objects below a prefix, or all if there are fewer. They include its marker, if there is one.
   using FirstObjects = Result<std::vector<ListedObject>>;
@@ -125,6 +127,11 @@ class Bucket {
   PutResult put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
     return std::move(put_many(call, {{std::move(key), data, std::move(options)}}).front());
   }
+  // Creates the marker of the directory `key` (without the final slash) in one round trip, on a flat store. A HEAD of
+  // `key` runs at the same time, and the marker is deleted again unless it shows that there is no such file.
+  // Returns false if the file or the marker exists, and nullopt if the store has rejected the PUT.
+  Result<std::optional<bool>> put_marker_unless_file(TrackedCall& call, const std::string& key,
+                                                     std::string_view body) const;
   // Deleting a missing key succeeds. An empty `only_if_etag` deletes unconditionally. Returns false if the precondition
   // failed.
   Result<bool> remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const;

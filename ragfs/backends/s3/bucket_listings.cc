@@ -39,13 +39,14 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
 }
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
-                          const std::string& after) const {
+                          const std::string& after, std::optional<Result<S3Response>> first) const {
   // list_each_directory() ignores `after`. That is allowed, because skipping keys is optional.
   if (!by_directory && is_known_hierarchical()) return list_each_directory(*this, ctx, prefix, on_page);
   S3Request request = list_request(prefix, by_directory);
   if (!after.empty()) request.query.emplace_back("start-after", after);
   for (std::string token;;) {
-    Result<ListingPage> page = parse_list(send(ctx, std::move(request)));
+    Result<ListingPage> page = parse_list(first ? *std::move(first) : send(ctx, std::move(request)));
+    first.reset();
     if (!page) return std::unexpected(std::move(page.error()));
     // is_hierarchical() detects the kind of store and remembers it. It is called before `by_directory` is tested, so
     // that single-directory listings also take part in the detection. On the first page, `on_page` has not been called
@@ -67,12 +68,14 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   }
 }
 
-Result<std::vector<ListedObject>> Bucket::objects_below(const Context& ctx, const std::string& prefix) const {
+Result<std::vector<ListedObject>> Bucket::objects_below(const Context& ctx, const std::string& prefix,
+                                                        std::optional<Result<S3Response>> first) const {
   std::vector<ListedObject> objects;
-  const Result<void> listed = list(ctx, prefix, /*by_directory=*/false, [&](ListingPage&& page) {
+  const auto collect = [&](ListingPage&& page) {
     std::ranges::move(page.objects, std::back_inserter(objects));
     return true;
-  });
+  };
+  const Result<void> listed = list(ctx, prefix, /*by_directory=*/false, collect, /*after=*/"", std::move(first));
   if (!listed) return std::unexpected(listed.error());
   return objects;
 }

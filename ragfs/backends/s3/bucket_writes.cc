@@ -282,6 +282,26 @@ Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
   return sent.meta;
 }
 
+Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, const std::string& key,
+                                                           std::string_view body) const {
+  S3Request put{.method = "PUT", .key = key + "/", .body = body};
+  put.headers.emplace_back("content-type", "application/octet-stream");
+  add_conditions({.only_new = true, .may_drop_condition = true}, put);
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const size_t head_id = group->start(head_request(key));
+  const Result<S3Response> response = group->run(std::move(put));
+  const Result<std::optional<ObjectMeta>> file = parse_head(group->wait(head_id));
+  if (!response) return std::unexpected(response.error());
+  const bool exists = response->status == 412;
+  if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
+  if (!exists && !response->ok()) return std::optional<bool>();
+  if (file && !*file) return std::optional(true);
+  const Result<void> undone = check_delete(group->run(delete_request(key + "/", "")), key + "/");
+  if (!file || !undone) return std::unexpected(file ? undone.error() : file.error());
+  return std::optional(false);
+}
+
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));

@@ -271,11 +271,19 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
+    const MarkerMode markers = bucket_.config().markers;
+    const std::string_view body = markers == MarkerMode::nonempty ? "\n" : "";
+    const Result<std::string> key = codec_.file_key(path);
+    const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
+    if (ctx.expects_absent && key && is_flat && markers != MarkerMode::none && !path.is_root()) {
+      const Result<std::optional<bool>> created = bucket_.put_marker_unless_file(call, *key, body);
+      if (!created) return std::unexpected(created.error());
+      if (*created) return **created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
+    }
     const Result<PathState> state = probe(call.ctx, path);
     if (!state) return std::unexpected(state.error());
     if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
-    if (bucket_.config().markers == MarkerMode::none) return {};
-    const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
+    if (markers == MarkerMode::none) return {};
     return drop_value(bucket_.put(call, *codec_.directory_key(path), body, {.confirm = false}));
   });
 }
@@ -323,11 +331,20 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
     if (!held) return std::unexpected(held.error());
     const Result<std::string> key = codec_.directory_key(path);
     if (!key) return std::unexpected(key.error());
-    Result<std::vector<ListedObject>> objects = bucket_.objects_below(call.ctx, *key);
+    // The HEAD for a file of this name runs together with the first request of the listing.
+    std::optional<Result<S3Response>> responses[2];
+    if (!path.is_root()) {
+      const auto make_request = [&](size_t i) {
+        return i == 0 ? Bucket::head_request(*codec_.file_key(path)) : Bucket::list_request(*key, false);
+      };
+      bucket_.send_all(call.ctx, bucket_.is_known_hierarchical() ? 1 : 2, make_request,
+                       [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+    }
+    Result<std::vector<ListedObject>> objects = bucket_.objects_below(call.ctx, *key, std::move(responses[1]));
     if (!objects && (path.is_root() || !is_denied(objects))) return std::unexpected(std::move(objects.error()));
     if (!path.is_root()) {
       const std::string file_key = *codec_.file_key(path);
-      const Result<std::optional<ObjectMeta>> file = bucket_.head(call.ctx, file_key);
+      const Result<std::optional<ObjectMeta>> file = bucket_.parse_head(*std::move(responses[0]));
       // An access policy may allow only one of the two requests. A denied listing is ignored if the HEAD found a file,
       // and a denied HEAD is ignored if the listing found objects. Any other failure is returned.
       if (!objects && !(file && *file)) return std::unexpected(std::move(objects.error()));

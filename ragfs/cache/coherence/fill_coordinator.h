@@ -92,6 +92,9 @@ class FillCoordinator {
 
   // Step 1 of a fill.
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
+  // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
+  void store_listing(const Context& ctx, const MountState& mount, const MountPath& target, const ReadStart& fill,
+                     const std::vector<FileInfo>& entries);
 
  private:
   struct ReleaseDirectRead {
@@ -112,8 +115,6 @@ class FillCoordinator {
                                 FlightTicket<FileContent>& ticket);
   Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const MountPath& target,
                                      FlightTicket<SharedListing>& ticket);
-  void store_listing(const Context& ctx, const MountState& mount, const MountPath& target, const ReadStart& fill,
-                     const std::vector<FileInfo>& entries);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
              std::string_view payload, PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms);

@@ -1,0 +1,101 @@
+#include "ragfs/cache/listing_update.h"
+
+#include <algorithm>
+#include <string>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/coordination/log_positions.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxUpdatedEntries = 1'000;  // per listing; bounds the time that a write spends on encoding
+
+FileInfo object_store_directory(PathView path) {
+  return {.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
+}
+
+}  // namespace
+
+ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, size_t log_objects)
+    : mount_(mount), domain_(domain), path_(path), log_objects_(log_objects) {
+  const FileSystemTraits& traits = mount.backend().traits();
+  const bool is_private = domain.tiers().near() == nullptr && domain.tiers().has_memory_tier();
+  if (traits.type != "s3fs" || !is_private || path.is_root() || !mount.serves(path)) return;
+  if (traits.is_unlistable && traits.is_unlistable(path)) return;
+  before_ = mount.identity()->coordinator->view().now();
+  if (collect()) return;
+  before_ = Stamp();
+  absent_at_ns_.reset();
+}
+
+bool ListingUpdate::collect() {
+  for (size_t depth = 1; depth <= path_.depth(); ++depth) {
+    const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
+    const PathView dir = child.parent();
+    if (is_internal_name(child.name())) return false;
+    if (!mount_.serves(dir)) {
+      absent_at_ns_.reset();
+      continue;
+    }
+    const std::optional<CacheHit> hit = domain_.reader().try_lookup(MountPath(mount_, dir).at, ObjectKind::listing);
+    const bool is_usable = hit && !mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns);
+    const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
+    if (!view) {
+      if (absent_at_ns_) listings_.push_back({dir, child, {}, *absent_at_ns_});  // the mutation creates `dir`
+      continue;
+    }
+    const int64_t time_ns = hit->envelope.info.filled_at_ns;
+    const std::optional<FileInfo> entry = view->find(child.name());
+    if (entry && child != path_ && !entry->is_dir()) return false;
+    absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
+    if (view->size() < kMaxUpdatedEntries) listings_.push_back({dir, child, view->entries(), time_ns});
+  }
+  return true;
+}
+
+// If the mode is that of a later epoch, the result does not matter, because `commit` is no longer a valid stamp.
+bool ListingUpdate::was_alone(Stamp commit) const {
+  if (before_.epoch == 0) return false;
+  const std::optional<uint64_t> step = positions_per_entry(mount_.identity()->coordinator->status().mode, log_objects_);
+  return step && commit == Stamp{before_.epoch, before_.position + 2 * *step};
+}
+
+bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
+  if (!was_alone(commit) || mount_.root_moved()) return false;
+  if (!listings_.empty() && listings_.back().child == path_) {
+    // The store may now have both a file and a directory of this name.
+    std::vector<FileInfo>& siblings = listings_.back().entries;
+    const auto old = std::ranges::find(siblings, entry.name, &FileInfo::name);
+    if (old != siblings.end() && old->kind != entry.kind) return false;
+  }
+  for (Listing& listing : listings_) {
+    std::erase_if(listing.entries, [&](const FileInfo& old) { return old.name == listing.child.name(); });
+    listing.entries.push_back(listing.child == path_ ? entry : object_store_directory(listing.child));
+    normalize_listing(listing.entries);
+    const MountPath dir(mount_, listing.dir);
+    domain_.fills().store_listing(ctx, mount_, dir, {commit, listing.time_ns}, listing.entries);
+  }
+  return true;
+}
+
+void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp commit) {
+  if (!meta.cacheable || meta.version.empty()) return;
+  const FileInfo entry{.name = std::string(path_.name()),
+                       .size = meta.size,
+                       .mode = meta.mode,
+                       .mtime_ns = meta.mtime_ns,
+                       .kind = FileKind::file,
+                       .version_hash = hash64(meta.version)};
+  (void)store_ancestors(ctx, entry, commit);
+}
+
+void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
+  if (!store_ancestors(ctx, object_store_directory(path_), commit)) return;
+  // With Context::expects_absent, the backend has not looked for keys below the path.
+  domain_.fills().store_listing(ctx, mount_, MountPath(mount_, path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+}
+
+}  // namespace ragfs

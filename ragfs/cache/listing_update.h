@@ -1,0 +1,58 @@
+// ListingUpdate: keeps the cached listings above a path valid while one mutation writes that file or directory in S3.
+//
+// The mutation invalidates the listings of all ancestors. This object copies the valid ones before the intent, adds the
+// new entries, and stores the results with the stamp of the commit. It does so only if the intent and the commit are
+// the only new entries of the log. A listing keeps its age, so outside changes are noticed as early as without it.
+//
+// It applies only to a provider in this process. In a shared one, the new stamp would let another node serve content
+// from before one of its own marks. Removals are not covered: they may also remove ancestors or uncover hidden keys.
+// Thread-safety: belongs to one thread.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+class ListingUpdate {
+ public:
+  // Call with the mutation's locks, before its intent. Never blocks. The arguments must outlive this object.
+  // `log_objects`: the number of objects that the intent will name.
+  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, size_t log_objects);
+
+  // True if the listings showed that the path did not exist.
+  bool was_absent() const { return absent_at_ns_.has_value(); }
+
+  // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
+  void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
+  // Also stores the empty listing of the new directory. `began_ns`: DomainClock::now_ns() before the backend call.
+  void on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns);
+
+ private:
+  struct Listing {
+    PathView dir;
+    PathView child;  // the entry of `dir` that is the path or contains it
+    std::vector<FileInfo> entries;
+    int64_t time_ns;
+  };
+
+  // False if a listing shows that an ancestor is not a directory, or if a name is not listed like others.
+  bool collect();
+  // True if the log has no entry between `before_` and `commit`, except the intent of this mutation.
+  bool was_alone(Stamp commit) const;
+  // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
+  bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
+
+  MountState& mount_;
+  CoherenceDomain& domain_;
+  const PathView path_;
+  const size_t log_objects_;
+  Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
+  std::vector<Listing> listings_;        // from the root downward
+  std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors
+};
+
+}  // namespace ragfs
