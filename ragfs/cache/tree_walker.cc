@@ -149,22 +149,21 @@ class TreeWalker::ListingSource {
     }
   }
   // For a tree or glob that will enter the subdirectories of `root`, which may not exist. Replaces a missing listing
-  // of `root` by one recursive request, unless that was too little for this directory before.
+  // of `root` by one recursive request, but only in its first walk. Later, most listings below it are cached.
   void expect_descent(PathView root) {
     MountState& mount = walker_.mount_;
     if (!mount.backend().traits().recursive_listing || ctx_.bypass_cache || !mount.serves(root)) return;
     const MountPath target(mount, root);
     const uint64_t key = hash64(target.at.path.text(), ~target.at.backend->absence_seed);
     if (walker_.hints_.get(key) != 0) return;
+    walker_.hints_.set(key, 1);
     if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
       mount.track_read(root, ObjectKind::listing);
       fetched_.emplace(root.text(), *std::move(cached.front()));
       return;
     }
     const CachedStat info = walker_.reads_.stat_from_cache(ctx_, root);
-    if (info && !(*info && (*info)->is_dir())) return;
-    fetch_below(root, 1);
-    if (!fetched_.contains(root.text())) walker_.hints_.set(key, 1);
+    if (!info || (*info && (*info)->is_dir())) fetch_below(root, 1);
   }
 
  private:

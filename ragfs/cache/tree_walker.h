@@ -45,7 +45,7 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
-  PathHints& hints_;         // marks the trees that one request could not list
+  PathHints& hints_;         // marks the roots of earlier walks
   const bool cached_walks_;  // tree and glob use cached listings; otherwise the backend runs them
   const bool cached_grep_;   // grep reads files through the cache and fills it
   const bool has_memory_tier_;
