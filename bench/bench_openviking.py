@@ -46,32 +46,53 @@ def tree_names(backend: str, rows: list[Row], options) -> list[str]:
                           for number in range(cold_rounds(backend, options))]
 
 
-def measure_group(row: Row, backend: str, group: dict[str, BenchServer], defaults: bool, options) -> dict:
+def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
     """The servers with default settings get less time, because no target depends on them."""
+    defaults = any(VARIANTS[name].defaults for name in group)
     in_parallel(row.prepare, group.values())
-    least = (1 if defaults else 2) if options.quick else (3 if defaults else 7)
+    if defaults:
+        least = 1 if options.quick else 3
+    else:
+        least = 2 if options.quick and backend == "s3" else 7
     seconds = row.weight * (4 if options.quick else 40) / (4 if defaults else 1)
     return measure(lambda name, number: row.request(group[name], row.target(number)),
                    {name: server.requests for name, server in group.items()}, warm=row.kind == "warm",
                    rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 2000),
-                   seconds=seconds, control=RATIOS["control"])
+                   seconds=seconds, control=RATIOS["control" if "control" in group else "over_floor"])
+
+
+def speedups(samples: dict) -> dict[str, list[float]]:
+    return {ratio: [round(quartile, 3) for quartile in samples[second].speedup_quartiles(samples[first])]
+            for ratio, (first, second) in RATIOS.items() if first in samples and second in samples}
+
+
+def count_rounds(samples: dict) -> int:
+    return len(next(iter(samples.values())).rounds_s)
 
 
 def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
     groups = {}
     for name, server in servers.by_name.items():
-        groups.setdefault(VARIANTS[name].defaults, {})[name] = server
+        groups.setdefault("default_rounds" if VARIANTS[name].defaults else "rounds", {})[name] = server
     # With lock files on S3, a write is very slow but uses little CPU time, so the other group runs meanwhile.
     apply = in_parallel if (backend, row.kind) == ("s3", "write") else map
-    results = apply(lambda defaults: measure_group(row, backend, groups[defaults], defaults, options), groups)
+    results = apply(lambda group: measure_group(row, backend, group, options), groups.values())
     samples, rounds = {}, {}
-    for defaults, measured in zip(groups, results, strict=True):
+    for label, measured in zip(groups, results, strict=True):
         samples |= measured
-        rounds["default_rounds" if defaults else "rounds"] = len(next(iter(measured.values())).rounds_s)
+        rounds[label] = count_rounds(measured)
+    quartiles = speedups(samples)
+    if "over_floor" in quartiles:
+        rounds["floor_rounds"] = rounds["rounds"]
+        if (backend, row.kind) == ("s3", "warm"):
+            # Upstream's slow turns leave time for too few rounds to compare two fast servers, so these run again alone.
+            pair = measure_group(row, backend, {name: servers.by_name[name] for name in RATIOS["over_floor"]}, options)
+            quartiles |= speedups(pair)
+            rounds["floor_rounds"] = count_rounds(pair)
     result = {"kind": row.kind, "rounds": rounds,
               "median_ms": {name: round(times.median_ms(), 2) for name, times in samples.items()},
-              "ratios": {ratio: round(samples[second].speedup_over(samples[first]), 3)
-                         for ratio, (first, second) in RATIOS.items() if first in samples and second in samples}}
+              "ratios": {ratio: median for ratio, (_, median, _) in quartiles.items()},
+              "spread": {ratio: [low, high] for ratio, (low, _, high) in quartiles.items()}}
     if backend == "s3":
         result["requests"] = {name: times.requests_per_call(row.kind == "warm")
                               for name, times in samples.items() if name != "floor"}
@@ -161,7 +182,7 @@ def parse_options():
     parser = argparse.ArgumentParser(
         prog="bench/run openviking", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()))
-    parser.add_argument("--quick", action="store_true", help="finish in about six minutes, using fewer rounds")
+    parser.add_argument("--quick", action="store_true", help="finish in about eight minutes, using fewer rounds")
     for option, names in (("backends", ["local", "s3"]), ("rows", [row.name for row in ROWS]),
                           ("servers", list(VARIANTS))):
         parser.add_argument(f"--{option}", nargs="+", choices=names, default=names, metavar="NAME",

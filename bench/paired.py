@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-PRECISION = 0.02  # a row ends early when the standard error of its control is this small
+PRECISION = 0.015  # a row ends early at this standard error of its control, which keeps all 26 rows within 5 %
 PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
 
 
@@ -24,7 +24,12 @@ class Samples:
         return statistics.median(self.rounds_s) * 1000
 
     def speedup_over(self, other: "Samples") -> float:
-        return statistics.median(theirs / ours for theirs, ours in zip(other.rounds_s, self.rounds_s, strict=True))
+        return self.speedup_quartiles(other)[1]
+
+    def speedup_quartiles(self, other: "Samples") -> list[float]:
+        """The first quartile, median and third quartile of the ratios of each round."""
+        ratios = [theirs / ours for theirs, ours in zip(other.rounds_s, self.rounds_s, strict=True)]
+        return statistics.quantiles(ratios, method="inclusive") if len(ratios) > 1 else ratios * 3
 
     def requests_per_call(self, warm: bool) -> dict[str, float]:
         """A request caused by expiry looks like any other, but an immediate repetition does not need it.
