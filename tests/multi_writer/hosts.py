@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import os
+import random
 import socket
 import tempfile
 import threading
@@ -17,6 +18,7 @@ from support import run
 CLONE_NEWNS, CLONE_NEWIPC, CLONE_NEWNET = 0x20000, 0x8000000, 0x40000000
 MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 0x40000
 HTTP_METHODS = (b"GET /", b"HEAD /", b"PUT /", b"POST /", b"DELETE /")
+HTTP_ERROR = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -87,14 +89,14 @@ class Link:
     """Relays the connections of `listener`, by default on a free port, to a loopback port.
 
     `requests` counts HTTP requests by method, except that those for the epoch record count as "epoch".
-    Each HTTP request is delayed by `delay_s`.
+    Each HTTP request is delayed by `delay_s`. The share `error_ratio` of them gets status 503 instead.
     """
 
     def __init__(self, server_port: int, listener: socket.socket | None = None, delay_s: float = 0):
         self._listener = listener or socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
         self.requests = Counter()
-        self._server_port, self._delay_s = server_port, delay_s
+        self._server_port, self.delay_s, self.error_ratio = server_port, delay_s, 0
         self._changed = threading.Condition()
         self._held = {}  # direction -> the first bytes of the data to hold
         self._is_cut = False
@@ -164,8 +166,11 @@ class Link:
                     if is_http_request := data.startswith(HTTP_METHODS):
                         method, path, _ = data.split(b" ", 2)
                         self.requests["epoch" if path.endswith(b"/.ragfs-s3-epoch") else method.decode()] += 1
-                if is_http_request and self._delay_s:
-                    time.sleep(self._delay_s)
+                if is_http_request and self.delay_s:
+                    time.sleep(self.delay_s)
+                if is_http_request and random.random() < self.error_ratio:
+                    source.sendall(HTTP_ERROR)
+                    break
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)
