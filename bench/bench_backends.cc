@@ -107,6 +107,7 @@ void measure(const Backend& backend, const Options& options, Report& report) {
       const auto measurements = alternate(options.quick ? 3 : 7, {variant(stacks[0]), variant(stacks[1])});
       report.add(fmt::format("{}_{}_us", backend.name, operation), median(measurements[0]));
       report.add(fmt::format("{}_{}_cached_us", backend.name, operation), median(measurements[1]));
+      report.add_ratio(fmt::format("{}_{}_speedup", backend.name, operation), measurements[1], measurements[0]);
     };
     add("read", draws, [&](FileSystem& fs, uint32_t i) {
       return fs.read(ctx, PathView::from_normal(files.paths[i]), 0, 0).has_value();

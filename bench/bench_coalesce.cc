@@ -79,8 +79,8 @@ int run(int argc, char** argv) {
   report.add("backend_ms", static_cast<double>(kBackendMs));
   report.add("p99_ms", median(p99_ms));
   report.add("floor_p99_ms", median(floors_ms));
-  report.add("ratio_floor", median_ratio(floors_ms, p99_ms));
-  report.add("ratio_p99", median(p99_ms) / static_cast<double>(kBackendMs));
+  report.add_ratio("ratio_floor", floors_ms, p99_ms);
+  report.add_ratio("ratio_p99", std::vector<double>(p99_ms.size(), static_cast<double>(kBackendMs)), p99_ms);
   report.print();
   return 0;
 }

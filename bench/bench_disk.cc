@@ -25,6 +25,18 @@
 namespace ragfs::bench {
 namespace {
 
+// Splits both series into the same consecutive parts, and returns median(b) / median(a) for each part.
+std::vector<double> ratios_by_part(const std::vector<double>& a, const std::vector<double>& b) {
+  constexpr std::ptrdiff_t kParts = 21;
+  const std::ptrdiff_t size = std::ssize(a) / kParts;
+  std::vector<double> ratios;
+  for (std::ptrdiff_t at = 0; at < kParts * size; at += size) {
+    ratios.push_back(median(std::vector<double>(b.begin() + at, b.begin() + at + size)) /
+                     median(std::vector<double>(a.begin() + at, a.begin() + at + size)));
+  }
+  return ratios;
+}
+
 // Reports p50 and p99 latency for hits on records of `block_bytes`, and for preads of the same size. Both use O_DIRECT,
 // or both use the page cache.
 void hits(Report& report, const ScratchDirectory& scratch, size_t block_bytes, uint64_t objects, int reads,
@@ -70,7 +82,7 @@ void hits(Report& report, const ScratchDirectory& scratch, size_t block_bytes, u
   report.add(fmt::format("hit_{}_p50_us", label), median(ours_us));
   report.add(fmt::format("pread_{}_p99_us", label), percentile(bare_us, 0.99));
   report.add(fmt::format("hit_{}_p99_us", label), percentile(ours_us, 0.99));
-  report.add(fmt::format("ratio_{}_p50", label), median(ours_us) / median(bare_us));
+  report.add(fmt::format("ratio_{}_p50", label), median(ours_us) / median(bare_us), ratios_by_part(bare_us, ours_us));
   ::close(fd);
   std::filesystem::remove(bare_file);
 }
@@ -113,7 +125,7 @@ void fills(Report& report, const ScratchDirectory& scratch, uint64_t mib) {
   report.add("fill_mib_per_s", median(ours));
   if (fio.size() != ours.size()) return;
   report.add("fio_mib_per_s", median(fio));
-  report.add("fill_ratio", median_ratio(fio, ours));
+  report.add_ratio("fill_ratio", fio, ours);
 }
 
 void recovery(Report& report, const ScratchDirectory& scratch, uint64_t objects) {

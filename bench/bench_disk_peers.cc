@@ -112,7 +112,7 @@ int run(int argc, char** argv) {
       work(directory);
       std::filesystem::remove_all(directory);
     };
-    for (int pass = 0; pass < (options.quick ? 1 : 3); ++pass) {
+    for (int pass = 0; pass < (options.quick ? 3 : 7); ++pass) {
       in_directory([&](const std::string& at) { run_ours(at, load, ours); });
       in_directory([&](const std::string& at) { run_peer("RAGFS_BENCH_FOYER", at, load, foyer); });
     }
@@ -120,6 +120,9 @@ int run(int argc, char** argv) {
     ours.add_to(report, "ours_" + label);
     foyer.add_to(report, "foyer_" + label);
     mooncake.add_to(report, "mooncake_" + label);
+    if (foyer.found.size() != ours.found.size()) continue;
+    report.add_ratio("foyer_" + label + "_hit_ratio", foyer.hit_p50_us, ours.hit_p50_us);
+    report.add_ratio("foyer_" + label + "_fill_ratio", foyer.fill_mib_per_s, ours.fill_mib_per_s);
   }
   report.print();
   return 0;

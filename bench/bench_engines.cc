@@ -189,11 +189,11 @@ std::vector<Case> cases(bool quick) {
   return out;
 }
 
-// The median of b[i] - a[i]. The two samples of a pair were measured back to back.
-double median_difference(const std::vector<double>& a, const std::vector<double>& b) {
+// Returns b[i] - a[i]. The two samples of a pair were measured back to back.
+std::vector<double> differences(const std::vector<double>& a, const std::vector<double>& b) {
   std::vector<double> out;
   for (size_t i = 0; i < a.size(); ++i) out.push_back(b[i] - a[i]);
-  return median(out);
+  return out;
 }
 
 // Compares each contender with the first one, the native client. The order alternates between passes.
@@ -222,13 +222,14 @@ void compare(Report& report, const std::string& engine, std::vector<Contender>& 
       report.add(fmt::format("{}_{}_{}", name, contenders[i].name, unit), median(column(i)));
     }
     if (one.op == "get_many" && one.size == 4096) {
-      report.add(engine + ".get_many64_ratio", median_ratio(column(0), column(1)));
+      report.add_ratio(engine + ".get_many64_ratio", column(0), column(1));
     }
     for (size_t i = 1; i < contenders.size(); ++i) {
-      report.add(fmt::format("{}_{}_ratio{}", name, contenders[i].name, one.threads == 1 ? "" : "_16"),
-                 median_ratio(column(0), column(i)));
-      if (one.threads == 1)
-        report.add(fmt::format("{}_{}_more_us", name, contenders[i].name), median_difference(column(0), column(i)));
+      report.add_ratio(fmt::format("{}_{}_ratio{}", name, contenders[i].name, one.threads == 1 ? "" : "_16"), column(0),
+                       column(i));
+      if (one.threads != 1) continue;
+      const std::vector<double> more_us = differences(column(0), column(i));
+      report.add(fmt::format("{}_{}_more_us", name, contenders[i].name), median(more_us), more_us);
     }
   }
 }

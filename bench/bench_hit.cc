@@ -236,17 +236,17 @@ void measure(RagfsCache& ours, HyperClock& hyperclock, const std::array<Draws, 2
   report.add(key("hit_p50_ns"), median(our_p50));
   report.add(key("hit_p99_ns"), median(our_p99));
   report.add(key("hyperclock_p50_ns"), median(hyperclock_p50));
-  report.add(key("ratio_p50"), median_ratio(hyperclock_p50, our_p50));
+  report.add_ratio(key("ratio_p50"), hyperclock_p50, our_p50);
   report.add(key("hyperclock_p50_ns_prehashed"), median(prehashed_p50));
-  report.add(key("ratio_p50_prehashed"), median_ratio(prehashed_p50, our_p50));
+  report.add_ratio(key("ratio_p50_prehashed"), prehashed_p50, our_p50);
   report.add(key("hit_mean_ns"), median(means[2]));
   report.add(key("hyperclock_mean_ns"), median(means[0]));
-  report.add(key("ratio_mean"), median_ratio(means[0], means[2]));
-  report.add(key("ratio_mean_prehashed"), median_ratio(means[1], means[2]));
+  report.add_ratio(key("ratio_mean"), means[0], means[2]);
+  report.add_ratio(key("ratio_mean_prehashed"), means[1], means[2]);
   report.add(key("hits_per_s_1t"), median(rates_1[1]));
   report.add(key("hits_per_s_2t"), median(rates_2[1]));
   report.add(key("hyperclock_per_s_2t"), median(rates_2[0]));
-  report.add(key("ratio_per_s_2t"), median_ratio(rates_2[0], rates_2[1]));
+  report.add_ratio(key("ratio_per_s_2t"), rates_2[0], rates_2[1]);
 }
 
 int run(int argc, char** argv) {

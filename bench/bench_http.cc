@@ -207,7 +207,7 @@ int run(int argc, char** argv) {
   report.add("nginx_requests_per_s", median(rates[0]));
   report.add("nginx_p50_us", median(nginx_latencies.p50_us));
   report.add("nginx_p99_us", median(nginx_latencies.p99_us));
-  report.add("ratio_nginx", median_ratio(rates[0], rates[1]));
+  report.add_ratio("ratio_nginx", rates[0], rates[1]);
   report.print();
   return 0;
 }

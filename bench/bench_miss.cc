@@ -93,8 +93,8 @@ int run(int argc, char** argv) {
   report.add("open_read_close_p50_ns", median(measurements[0]));
   report.add("miss_p50_ns", median(measurements[1]));
   report.add("miss_fill_p50_ns", median(measurements[2]));
-  report.add("ratio_p50", median_ratio(measurements[0], measurements[1]));
-  report.add("ratio_fill_p50", median_ratio(measurements[0], measurements[2]));
+  report.add_ratio("ratio_p50", measurements[0], measurements[1]);
+  report.add_ratio("ratio_fill_p50", measurements[0], measurements[2]);
   report.print();
   std::filesystem::remove_all(root);
   return 0;

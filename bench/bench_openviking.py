@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # Whole requests to openviking-server with our module and with upstream's, on a local disk and on delayed S3.
-"""Compares whole requests to openviking-server with our module and with upstream's; see bench/RESULTS.md."""
+"""Compares whole requests to openviking-server with our module and with upstream's; see bench/README.md."""
 
 import argparse
 import json

@@ -23,7 +23,7 @@ EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: 
 PYTHON = "/usr/bin/python3"
 GENERATED_DIRECTORIES, GENERATED_FILES = 12, 300
 NS_PER_US = 1000
-THROUGHPUT_SECONDS = 1.0
+THROUGHPUT_SECONDS = 0.3
 
 
 def make_tree(root: Path, source: str | None) -> None:
@@ -116,7 +116,7 @@ def main() -> None:
         kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", library),
                  "ours": (ours, "", ""), "ours_cached": (ours, str(config), "")}
         results = {kind: [] for kind in kinds}
-        for number in range(1 if quick else 3):
+        for number in range(3 if quick else 5):
             for kind, (module, file, provider) in kinds.items():
                 root = Path(work, f"{kind}{number}")
                 make_tree(root, source)
@@ -129,9 +129,14 @@ def main() -> None:
     for call in table["upstream"]:
         row = [table[kind][call] for kind in kinds]
         print(f"{call:12}" + "".join(f"{us:17.1f}" for us in row) + f"{row[0] / row[-1]:8.1f}{row[1] / row[-1]:8.1f}")
-    hit = table["ours_cached"]["read"]
-    print(json.dumps({"bench": "python", "hit_vs_uncached": round(table["upstream"]["read"] / hit, 1),
-                      "hit_vs_memory": round(table["upstream_cached"]["read"] / hit, 1), "median_us": table}))
+    peers = {"hit_vs_uncached": ("upstream", "read"), "hit_vs_memory": ("upstream_cached", "read"),
+             **{f"{call}_speedup": ("upstream", call) for call in table["upstream"]}}
+    ratios, spread = {}, {}
+    for key, (peer, call) in peers.items():
+        ratios[key] = round(table[peer][call] / table["ours_cached"][call], 2)
+        rounds = [theirs[call] / own[call] for theirs, own in zip(results[peer], results["ours_cached"], strict=True)]
+        spread[key] = [round(min(rounds), 2), round(max(rounds), 2)]
+    print(json.dumps({"bench": "python", **ratios, "spread": spread, "median_us": table}))
 
 
 if __name__ == "__main__":

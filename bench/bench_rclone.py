@@ -78,6 +78,8 @@ def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seco
     return {**{f"{name}_ms": round(samples[name].median_ms(), 2) for name in ("rclone", "ragfs")},
             "speedup": round(samples["ragfs"].speedup_over(samples["rclone"]), 2),
             "control": round(samples["control"].speedup_over(samples["rclone"]), 2),
+            "spread": {ratio: [round(end, 2) for end in samples[name].speedup_quartiles(samples["rclone"])[::2]]
+                       for ratio, name in (("speedup", "ragfs"), ("control", "control"))},
             **{f"{name}_requests": samples[name].requests_per_call(warm)["data"] for name in ("rclone", "ragfs")}}
 
 
@@ -102,7 +104,7 @@ def main() -> None:
                   for _ in range(3)]
     rates = {name: round(statistics.median(rates[name] for rates in passes)) for name in ("rclone", "ragfs")}
     paired.print_table(f"One client, S3 with {LATENCY_MS} ms; speedup = rclone / ragfs, control = rclone / rclone",
-                       rows)
+                       {name: {**row, "spread": row["spread"]["speedup"]} for name, row in rows.items()})
     print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
     print(json.dumps({"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1],
                       "cold_speedup": rows["cold_read"]["speedup"], "warm_speedup": rows["warm_read"]["speedup"],

@@ -248,10 +248,10 @@ int run(int argc, char** argv) {
   report.add("value_bytes", static_cast<double>(kValueBytes));
   report.add("bare_p50_us", median(sides[0]));
   report.add("hit_p50_us", median(sides[1]));
-  report.add("ratio_p50", median_ratio(sides[0], sides[1]));
+  report.add_ratio("ratio_p50", sides[0], sides[1]);
   report.add("unix_bare_p50_us", median(sides[2]));
   report.add("unix_hit_p50_us", median(sides[3]));
-  report.add("unix_ratio_p50", median_ratio(sides[2], sides[3]));
+  report.add_ratio("unix_ratio_p50", sides[2], sides[3]);
   const int64_t run_ms = options.quick ? 500 : 3'000;
   for (const int threads : {1, 2, 16, 64}) {
     report.add(fmt::format("bare_per_s_{}", threads), bare_hits_per_s(server, threads, run_ms));
@@ -265,6 +265,7 @@ int run(int argc, char** argv) {
         3, {[&] { return bare_mget_us(bare, count, rounds); }, [&] { return get_many_us(*tcp, count, rounds); }});
     report.add(fmt::format("bare_mget_{}_us", count), median(batches[0]));
     report.add(fmt::format("get_many_{}_us", count), median(batches[1]));
+    report.add_ratio(fmt::format("get_many_{}_ratio", count), batches[0], batches[1]);
   }
   report.add("connections", static_cast<double>(tcp->stats().read(redis::Event::connects)));
   measure_near(report, "", tcp, passes, options.quick ? 300'000 : 2'000'000);

@@ -42,6 +42,7 @@ struct SizeResult {
   double get_ns = 0;
   double put_ns = 0;
   double load_ns = 0;
+  std::vector<std::vector<double>> passes_ns;  // the gets and the loads
 };
 
 double gets_ns(EmbeddedProvider& provider, const std::vector<uint32_t>& draws) {
@@ -76,10 +77,10 @@ SizeResult measure(uint32_t objects, int passes, MemoryLatencyProbe& probe) {
   result.bytes_per_object = (static_cast<double>(after) - static_cast<double>(before)) / objects -
                             static_cast<double>(kValueBytes + key_bytes);
   const std::vector<uint32_t> draws = uniform_draws(objects, std::max<size_t>(200'000, objects / 10), objects);
-  const auto measurements =
+  result.passes_ns =
       alternate(passes, {[&] { return gets_ns(tier, draws); }, [&] { return probe.measure_ns(draws.size()); }});
-  result.get_ns = median(measurements[0]);
-  result.load_ns = median(measurements[1]);
+  result.get_ns = median(result.passes_ns[0]);
+  result.load_ns = median(result.passes_ns[1]);
   return result;
 }
 
@@ -88,6 +89,7 @@ int run(int argc, char** argv) {
   Report report("scale");
   double worst_bytes = 0;
   double worst_ratio = 0;
+  std::vector<double> worst_passes;
   double keys = 0;
   SizeResult previous;
   MemoryLatencyProbe probe(size_t{options.quick ? 128U : 1024U} << 20);
@@ -101,8 +103,15 @@ int run(int argc, char** argv) {
     worst_bytes = std::max(worst_bytes, current.bytes_per_object);
     if (keys != 0) {
       const double ratio = (current.get_ns - current.load_ns) / previous.get_ns;
-      report.add(fmt::format("ns_ratio_1e{}", exponent), ratio);
-      report.add(fmt::format("ns_ratio_uncorrected_1e{}", exponent), current.get_ns / previous.get_ns);
+      std::vector<double> corrected;
+      std::vector<double> uncorrected;
+      for (size_t i = 0; i < current.passes_ns[0].size(); ++i) {
+        corrected.push_back((current.passes_ns[0][i] - current.passes_ns[1][i]) / previous.get_ns);
+        uncorrected.push_back(current.passes_ns[0][i] / previous.get_ns);
+      }
+      report.add(fmt::format("ns_ratio_1e{}", exponent), ratio, corrected);
+      report.add(fmt::format("ns_ratio_uncorrected_1e{}", exponent), current.get_ns / previous.get_ns, uncorrected);
+      if (ratio > worst_ratio) worst_passes = corrected;
       worst_ratio = std::max(worst_ratio, ratio);
     }
     keys = objects;
@@ -110,7 +119,7 @@ int run(int argc, char** argv) {
   }
   report.add("keys", keys);
   report.add("bytes_per_object", worst_bytes);
-  report.add("ns_ratio", worst_ratio);
+  report.add("ns_ratio", worst_ratio, worst_passes);
   report.print();
   return 0;
 }

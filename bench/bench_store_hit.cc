@@ -150,12 +150,12 @@ int run(int argc, char** argv) {
   Report report("store_hit");
   report.add("hyper_clock_ns", median(single[0]));
   report.add("hit_ns", median(single[1]));
-  report.add("ratio", median_ratio(single[0], single[1]));
+  report.add_ratio("ratio", single[0], single[1]);
   report.add("hit_long_key_ns", median(single[2]));
-  report.add("ratio_long_key", median_ratio(single[0], single[2]));
+  report.add_ratio("ratio_long_key", single[0], single[2]);
   report.add("hyper_clock_hits_per_s_2", median(two[0]));
   report.add("hits_per_s_2", median(two[1]));
-  report.add("throughput_ratio_2", median_ratio(two[0], two[1]));
+  report.add_ratio("throughput_ratio_2", two[0], two[1]);
   report.print();
   return 0;
 }

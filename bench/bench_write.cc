@@ -76,7 +76,7 @@ int run(int argc, char** argv) {
   }
   int round = 0;
   const auto imports = alternate(
-      options.quick ? 1 : 3, {[&] { return import_ms(plain, fmt::format("/in{}", round++), import_files, data); },
+      options.quick ? 3 : 5, {[&] { return import_ms(plain, fmt::format("/in{}", round++), import_files, data); },
                               [&] { return import_ms(cached, fmt::format("/in{}", round++), import_files, data); }});
   const uint64_t hits_before = cached.cached->count(CacheCounter::file_hit);
   for (const std::string& path : hot) (void)cached.top->read(ctx, PathView::from_normal(path), 0, 0);
@@ -84,11 +84,11 @@ int run(int argc, char** argv) {
   Report report("write");
   report.add("uncached_p50_ns", median(overwrites[0]));
   report.add("cached_p50_ns", median(overwrites[1]));
-  report.add("ratio_p50", median_ratio(overwrites[0], overwrites[1]));
+  report.add_ratio("ratio_p50", overwrites[0], overwrites[1]);
   report.add("import_files", static_cast<double>(import_files));
   report.add("import_uncached_ms", median(imports[0]));
   report.add("import_cached_ms", median(imports[1]));
-  report.add("import_ratio", median_ratio(imports[0], imports[1]));
+  report.add_ratio("import_ratio", imports[0], imports[1]);
   report.add("working_set_hit_rate_after_import", static_cast<double>(hits) / static_cast<double>(kWorkingSet));
   report.print();
   std::filesystem::remove_all(root);

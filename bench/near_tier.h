@@ -64,7 +64,7 @@ inline void measure_near(Report& report, const std::string& prefix, const std::s
       alternate(passes, {[&] { return embedded.hit_ns(reads); }, [&] { return with_near.hit_ns(reads); }});
   report.add(prefix + "embedded_hit_ns", median(measurements[0]));
   report.add(prefix + "near_hit_ns", median(measurements[1]));
-  report.add(prefix + "near_ratio", median_ratio(measurements[0], measurements[1]));
+  report.add_ratio(prefix + "near_ratio", measurements[0], measurements[1]);
 }
 
 }  // namespace ragfs::bench

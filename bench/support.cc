@@ -120,12 +120,6 @@ std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant
   return measurements;
 }
 
-double median_ratio(const std::vector<double>& a, const std::vector<double>& b) {
-  std::vector<double> ratios;
-  for (size_t i = 0; i < std::min(a.size(), b.size()); ++i) ratios.push_back(b[i] / a[i]);
-  return median(std::move(ratios));
-}
-
 size_t resident_bytes() {
   std::ifstream status("/proc/self/status");
   for (std::string word; status >> word;) {
@@ -161,11 +155,32 @@ double MemoryLatencyProbe::measure_ns(size_t loads) {
 
 void Report::add(std::string_view key, double value) { results_.emplace_back(key, value); }
 
+void Report::add(std::string_view key, double value, std::vector<double> passes) {
+  add(key, value);
+  if (passes.size() < 2) return;
+  std::ranges::sort(passes);
+  const size_t outside = (passes.size() - 1) / 4;  // rounds outwards, so that few passes give their whole range
+  spreads_[std::string(key)] = {passes[outside], passes[passes.size() - 1 - outside]};
+}
+
+void Report::add_ratio(std::string_view key, const std::vector<double>& a, const std::vector<double>& b) {
+  std::vector<double> ratios;
+  for (size_t i = 0; i < std::min(a.size(), b.size()); ++i) ratios.push_back(b[i] / a[i]);
+  add(key, median(ratios), ratios);
+}
+
 void Report::print() const {
   fmt::print("{}\n", name_);
-  for (const auto& [key, value] : results_) fmt::print("  {:<32} {:.4g}\n", key, value);
+  for (const auto& [key, value] : results_) {
+    fmt::print("  {:<32} {:.4g}", key, value);
+    if (const auto spread = spreads_.find(key); spread != spreads_.end()) {
+      fmt::print(" ({:.4g} to {:.4g})", spread->second.first, spread->second.second);
+    }
+    fmt::print("\n");
+  }
   nlohmann::ordered_json line = {{"bench", name_}};
   for (const auto& [key, value] : results_) line[key] = value;
+  for (const auto& [key, spread] : spreads_) line["spread"][key] = spread;
   fmt::print("{}\n", line.dump());
   std::fflush(stdout);
 }

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -52,8 +53,6 @@ using Variant = std::function<double()>;
 // Runs each variant once as a warm-up and then `passes` times, reversing the order on every other pass.
 // Returns the measurements, indexed by variant and then by pass.
 std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant>& variants);
-// Returns the median of b[i] / a[i]. Each ratio compares two measurements of the same pass.
-double median_ratio(const std::vector<double>& a, const std::vector<double>& b);
 
 // Anonymous resident memory of this process, in bytes.
 size_t resident_bytes();
@@ -78,12 +77,17 @@ class Report {
  public:
   explicit Report(std::string_view name) : name_(name) {}
   void add(std::string_view key, double value);
+  // Adds `value`, and the quartiles of `passes` as its spread. The JSON has them in the object "spread".
+  void add(std::string_view key, double value, std::vector<double> passes);
+  // Adds the median and the spread of b[i] / a[i]. Each ratio compares two measurements of the same pass.
+  void add_ratio(std::string_view key, const std::vector<double>& a, const std::vector<double>& b);
   // Prints a human-readable table, then the JSON line.
   void print() const;
 
  private:
   std::string name_;
   std::vector<std::pair<std::string, double>> results_;
+  std::map<std::string, std::pair<double, double>> spreads_;
 };
 
 }  // namespace ragfs::bench

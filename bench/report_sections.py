@@ -1,0 +1,293 @@
+"""The sections of bench/RESULTS.md, with the targets. Each function turns one benchmark's JSON into paragraphs."""
+
+from report_tables import Row, cell, comparison, figures, table, with_spread
+
+REQUESTS = {"read": "read", "abstract": "abstract", "ls": "ls", "tree": "tree", "glob": "glob", "grep": "grep",
+            "cold_ls": "ls, first time", "cold_grep": "grep, first time", "session_list": "list sessions",
+            "session_context": "session context", "session_add_message": "add a message",
+            "session_create": "create a session", "import": "import"}
+RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
+
+
+def openviking(result: dict) -> list[str]:
+    def requests(backend: str, columns: dict[str, str], ours: str, upstream: str, rounds: str) -> str:
+        return table(["request", "rounds", "upstream, ms", "RAGFS, ms", *columns.values()], (
+            [REQUESTS.get(name, name), row["rounds"][rounds], row["median_ms"][upstream], row["median_ms"][ours],
+             *(with_spread(row["ratios"].get(ratio), row.get("spread", {}).get(ratio)) for ratio in columns)]
+            for name, row in result["rows"][backend].items()))
+
+    blocks = ["![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
+              "A speed-up is upstream's time divided by ours. The control compares upstream with itself, so it shows "
+              "the error."]
+    tuned = {"speedup": "speed-up", "inline": "with inline hits", "vs_redis": "over upstream with its Redis cache",
+             "control": "control"}
+    for backend, title in (("local", "Local disk"), ("s3", f"S3 with {result['s3_latency_ms']} ms per request")):
+        blocks += [f"{title}, with default settings:",
+                   requests(backend, {"default": "speed-up"}, "ours_default", "upstream_default", "default_rounds"),
+                   f"{title}, with path locks in memory and without syncing:",
+                   requests(backend, tuned, "ours", "upstream", "rounds")]
+    return [*blocks, "The targets apply with path locks in memory and without syncing:", figures(
+        result,
+        Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
+        Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
+        Row("speed-up of the first ls on S3", "s3_cold_ls_speedup", target=">= 2"),
+        Row("speed-up of the import on S3", "s3_import_speedup", target=">= 2"),
+        Row("local speed-up with inline hits, geometric mean of the warm rows", "local_speedup", target=">= 1.3"),
+        Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
+        Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"))]
+
+
+def python(result: dict) -> list[str]:
+    calls = {"first_read": ("first read", ""), "read": ("read", ">= 10"), "read_1_mib": ("read of 1 MiB", ""),
+             "stat": ("stat", ">= 8"), "ls_small": ("ls of a small directory", ">= 5"),
+             "ls": ("ls of the largest directory", ">= 5"), "tree": ("tree", ">= 8"), "glob": ("glob", ">= 5"),
+             "grep": ("grep", ">= 2"), "overwrite": ("overwrite", ">= 1.5"), "write_new": ("write of a new file", ""),
+             "rm": ("rm", ""), "thread_1": ("read in a loop, 1 thread", ""),
+             "thread_2": ("read in a loop, 2 threads", ">= 10")}
+    result = result | {f"{kind}.{call}": us for kind, times in result["median_us"].items()
+                       for call, us in times.items()}
+    rows = [Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}", target)
+            for call, (label, target) in calls.items()]
+    rows.append(Row("read, upstream with a cache, µs", "hit_vs_memory", "ours_cached.read", "upstream_cached.read",
+                    ">= 25"))
+    return [RANGE_NOTE, comparison(result, rows, "upstream", "speed-up"),
+            figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300"))]
+
+
+def hit(result: dict) -> list[str]:
+    return [comparison(result, (row for suffix, load in (("", "with writes"), ("_quiet", "no writes")) for row in (
+        Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}", "<= 1.5"),
+        Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
+        Row(f"p50, {load}, the peer's keys hashed in advance, ns", f"ratio_p50_prehashed{suffix}",
+            f"hit_p50_ns{suffix}", f"hyperclock_p50_ns_prehashed{suffix}"),
+        Row(f"hits per second on 2 threads, {load}", f"ratio_per_s_2t{suffix}", f"hits_per_s_2t{suffix}",
+            f"hyperclock_per_s_2t{suffix}", ">= 0.8"))), "HyperClockCache")]
+
+
+def miss(result: dict) -> list[str]:
+    return [comparison(result, [
+        Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns", "<= 1.3"),
+        Row("p50, file stored in the cache, ns", "ratio_fill_p50", "miss_fill_p50_ns", "open_read_close_p50_ns", "<= 2")
+    ], "system calls")]
+
+
+def write(result: dict) -> list[str]:
+    return [comparison(result, [
+        Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns", "<= 1.1"),
+        Row(f"import of {result['import_files']:,.0f} files, ms", "import_ratio", "import_cached_ms",
+            "import_uncached_ms", "<= 1.3")], "no cache"),
+        figures(result, Row("hit ratio of the working set after the imports", "working_set_hit_rate_after_import"))]
+
+
+def coalesce(result: dict) -> list[str]:
+    return [comparison(result, [
+        Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms", "<= 1.2"),
+        Row("p99 against one thread that sleeps and then wakes the others, ms", "ratio_floor", "p99_ms",
+            "floor_p99_ms")], "baseline"),
+        figures(result, Row("backend reads in the worst round", "backend_reads", target="<= 1"))]
+
+
+def multi_writer(result: dict) -> list[str]:
+    return [RANGE_NOTE, comparison(result, [
+        Row("hit, one host, p50, µs", "host_hit_ratio_p50", "host_hit_p50_us", "single_hit_p50_us", "<= 1.2"),
+        Row("hit, three hosts, p50, µs", "cluster_hit_ratio_p50", "cluster_hit_p50_us", "single_hit_p50_us", "<= 2"),
+        Row("write, three hosts, p50, ms", "cluster_write_ratio_p50", "cluster_write_p50_ms", "single_write_p50_ms",
+            "<= 1.15")], "one process"), figures(
+        result, Row("S3 requests per read, three hosts", "backend_requests_per_read", target="<= 0.05"),
+        Row(f"stale results in {result['checked_reads']:,} reads, stats and listings", "stale_reads", target="<= 0"),
+        Row(f"the same in {result['upstream_checked_reads']:,} with upstream's module and its Redis cache",
+            "upstream_stale_reads"),
+        Row("the part of upstream's stale results that were file contents", "upstream_stale_file_contents"),
+        Row("time until another program's edit of a local file is visible, p99, ms", "outside_edit_p99_ms",
+            target="<= 10"),
+        Row("Redis: polls per second of a busy process", "redis_polls_per_second_per_busy_node"),
+        Row("Redis: CPU time per poll, µs", "redis_poll_cpu_us"), Row("Redis: bytes per poll", "redis_poll_bytes"),
+        Row("Redis: CPU time per write, µs", "redis_write_cpu_us"), Row("Redis: bytes per write", "redis_write_bytes"))]
+
+
+def http(result: dict) -> list[str]:
+    return [comparison(result, [Row("requests per second", "ratio_nginx", "requests_per_s", "nginx_requests_per_s",
+                                    ">= 0.5")], "nginx"),
+            table(["latency", "RAGFS", "nginx"],
+                  ([f"{name}, µs", result[f"{name}_us"], result[f"nginx_{name}_us"]] for name in ("p50", "p99")))]
+
+
+def rclone(result: dict) -> list[str]:
+    rates = result["warm_reads_per_second"]
+    return [f"The peer is rclone {result['rclone']}. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
+            table(["request", "rclone, ms", "RAGFS, ms", "speed-up", "control: rclone / rclone"], (
+                [name.replace("_", " ").replace("mib", "MiB"), row["rclone_ms"], row["ragfs_ms"], cell(row, "speedup"),
+                 cell(row, "control")] for name, row in result["rows"].items())),
+            f"With 16 clients, rclone serves {rates['rclone']:,} warm reads per second, and RAGFS {rates['ragfs']:,}."]
+
+
+def trace(result: dict) -> list[str]:
+    policies = {"": "RAGFS", "lru_": "LRU", "lfu_": "LFU", "min_": "offline optimum"}
+    prefetch = {"hit_ratio_plain": "hit ratio without", "hit_ratio_ahead": "hit ratio with", "precision": "precision",
+                "read_p50_ratio": "read p50, with / without", "read_p50_ratio_of_alike": "control",
+                "read_p99_ratio": "read p99, with / without", "read_p99_ratio_of_alike": "control"}
+    paces = {"thinking": "pauses between calls", "hurried": "no pauses"}
+    return [f"Hit ratios for {result['calls']:,.0f} calls on {result['pages']:,.0f} pages. The calls are replayed "
+            "once, so there is no spread.",
+            table(["cache / working set", *policies.values()],
+                  ([f"1/{part}", *(result[f"{policy}hit_ratio_1_{part}"] for policy in policies)]
+                   for part in (8, 4, 2, 1))),
+            figures(result, Row("hit ratio / LRU's, at the worst size", "worst_vs_lru", target=">= 0.98"),
+                    Row("hit ratio / LFU's, at the worst size", "worst_vs_lfu"),
+                    Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio",
+                        target=">= 0.6")),
+            "With and without prefetching. Precision is the share of prefetched objects that were read later. "
+            "The control\ncompares two caches without prefetching.",
+            table(["cache / working set", *prefetch.values()],
+                  ([f"1/{part}, {label}", *(result[f"{key}_1_{part}_{pace}"] for key in prefetch)]
+                   for part in (4, 1) for pace, label in paces.items()))]
+
+
+def scale(result: dict) -> list[str]:
+    columns = {"get_ns": "get, ns", "put_ns": "put, ns", "missing_load_ns": "memory latency, ns",
+               "bytes_per_object": "overhead per object, bytes"}
+    return [table(["objects", *columns.values()],
+                  ([10**power, *(result.get(f"{key}_1e{power}") for key in columns)] for power in range(4, 8))),
+            figures(result, Row("overhead per object at the worst size, bytes", "bytes_per_object", target="<= 96"),
+                    Row("(get - memory latency) / get with a tenth of the objects, at the worst size", "ns_ratio",
+                        target="<= 1.5"))]
+
+
+def store_hit(result: dict) -> list[str]:
+    return [comparison(result, [
+        Row("mean, ns", "ratio", "hit_ns", "hyper_clock_ns"),
+        Row("mean, 57-byte keys in RAGFS, ns", "ratio_long_key", "hit_long_key_ns", "hyper_clock_ns"),
+        Row("hits per second on 2 threads", "throughput_ratio_2", "hits_per_s_2", "hyper_clock_hits_per_s_2")
+    ], "HyperClockCache")]
+
+
+def disk(result: dict) -> list[str]:
+    hits = {"4k": "4 KiB, direct I/O", "64k": "64 KiB, direct I/O", "4k_buffered": "4 KiB, page cache"}
+    return [comparison(result, [
+        *(Row(f"hit of {label}, against `pread`, p50, µs", f"ratio_{key}_p50", f"hit_{key}_p50_us",
+              f"pread_{key}_p50_us", "<= 1.25") for key, label in hits.items()),
+        Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s", ">= 0.8")], "baseline"),
+        figures(result, Row("bytes written / bytes of the records", "write_amplification"),
+                Row("first hit after a restart, ms", "recovery_first_hit_ms", target="<= 1000"),
+                Row("loading the index, ms per million objects", "recovery_ms_per_million"),
+                Row("index, bytes per object", "index_bytes_per_object", target="<= 96"))]
+
+
+def disk_peers(result: dict) -> list[str]:
+    metrics = {"hit_p50_us": ("hit, p50, µs", "hit_ratio"), "hit_p99_us": ("hit, p99, µs", "hit_p99_ratio"),
+               "fill_mib_per_s": ("writing, MiB/s", "fill_ratio")}
+    return ["RAGFS syncs its files, and the peers do not. Mooncake is measured once, through its Python client. "
+            "A peer that\ncould not be run has no column.",
+            table(["measurement", "RAGFS", "foyer", "Mooncake Store", "RAGFS / foyer"], (
+                [f"{size} KiB, {label}",
+                 *(result.get(f"{name}_{size}k_{key}") for name in ("ours", "foyer", "mooncake")),
+                 cell(result, f"foyer_{size}k_{ratio}")]
+                for size in (4, 64) for key, (label, ratio) in metrics.items()))]
+
+
+def backends(result: dict) -> list[str]:
+    names = {"localfs": "local disk", "sqlite": "SQLite", "postgresql": "PostgreSQL", "mariadb": "MariaDB"}
+    operations = ("read", "stat", "list", "tree")
+    return [comparison(result, (Row(f"{label}, {call}, µs", f"{name}_{call}_speedup", f"{name}_{call}_cached_us",
+                                    f"{name}_{call}_us") for name, label in names.items() for call in operations),
+                       "no cache", "speed-up"),
+            "S3 with 20 ms per request. These are means per call of one pass, which includes the misses.",
+            table(["call", "no cache, ms", "requests", "cache, ms", "requests", "second pass, ms", "requests"], (
+                [call, *(result.get(f"s3_20ms_{call}{variant}_{unit}") for variant in ("", "_cached", "_cached_again")
+                         for unit in ("ms", "requests"))] for call in (*operations, "grep")))]
+
+
+def redis(result: dict) -> list[str]:
+    return [comparison(result, [
+        Row("get over TCP, p50, µs", "ratio_p50", "hit_p50_us", "bare_p50_us", "<= 1.25"),
+        Row("get over a Unix socket, p50, µs", "unix_ratio_p50", "unix_hit_p50_us", "unix_bare_p50_us"),
+        *(Row(f"get of {keys:,} keys, µs", f"get_many_{keys}_ratio", f"get_many_{keys}_us", f"bare_mget_{keys}_us")
+          for keys in (64, 1000))], "hiredis"),
+        table(["threads", "RAGFS, gets per second in one pass", "hiredis"],
+              ([threads, result[f"hits_per_s_{threads}"], result[f"bare_per_s_{threads}"]]
+               for threads in (1, 2, 16, 64))),
+        figures(result, Row("hit in the near cache / hit in the embedded provider", "near_ratio"),
+                Row("read through our Python module, µs", "module_near_hit_us"),
+                Row("the same without the near cache, µs", "module_hit_us"),
+                Row("read through upstream's module, µs", "original_module_hit_us"))]
+
+
+def engines(result: dict) -> list[str]:
+    names = {"mooncake": "Mooncake", "yuanrong": "openYuanrong"}
+    sizes = [size for size in (4, 64, 1024) if f"mooncake.get_{size}k_ours_us" in result]
+    calls = {"miss_4k": "miss", **{f"{call}_{size}k": f"{label}, {size:,} KiB" for size in sizes for call, label in
+                                   (("get", "get"), ("put", "put"), ("get_many64", "get of 64 keys"))}}
+
+    def rows(engine: str) -> list[Row]:
+        return [*(Row(f"{label}, µs", *(f"{engine}.{call}_{key}" for key in ("ours_ratio", "ours_us", "direct_us")),
+                      "<= 1.3" if call == "get_many64_4k" else "") for call, label in calls.items()),
+                Row("gets of 4 KiB per second on 16 threads",
+                    *(f"{engine}.get_4k_{key}" for key in ("ours_ratio_16", "ours_per_s_16", "direct_per_s_16")),
+                    ">= 1.5" if engine == "mooncake" else "")]
+
+    return [*(comparison(result, rows(engine), f"{label}'s client") for engine, label in names.items()), figures(
+        result, Row("time added to a get of 4 KiB by Mooncake's host process, µs", "mooncake.get_4k_ours_more_us",
+                    target="<= 100"),
+        Row("the same for a plugin in a host process, µs", "example.get_4k_ours_more_us", target="<= 60"),
+        Row("the same for a plugin in our process, µs", "example.get_4k_in_process_more_us", target="<= 5"),
+        *(Row(f"{label}: hit in the near cache / hit in the embedded provider", f"{engine}.near_ratio")
+          for engine, label in names.items())),
+        "Small files, packed or not. Each value is the p50 of one pass:",
+        table(["file size", "64 objects in one call, µs", "64 files in one object, µs", "one file, µs"], (
+            [f"{label}, {size:,} bytes", *(result.get(f"{engine}.{key}_{size}b_us")
+                                           for key in ("get_many64", "blob_of_64", "one_of"))]
+            for engine, label in names.items() for size in (400, 1000, 4096)))]
+
+
+def durability(result: dict) -> list[str]:
+    workloads = {"single": "one writer", "concurrent": f"{result['threads']} writers", "batched": "`ragfs cp -r`"}
+
+    def cells(prefix: str) -> list:
+        rows = [result["results"][f"{prefix}.{workload}"] for workload in workloads]
+        return [value for row in rows
+                for value in (with_spread(row["median_us"], [row["min_us"], row["max_us"]]), f"{row['flushes']:g}")]
+
+    return [f"Values are per file. One `fsync` causes two flushes of the loop device. {RANGE_NOTE}",
+            table(["durability", *(title for label in workloads.values() for title in (f"{label}, µs", "flushes"))],
+                  ([f"{name}, `{mode}`", *cells(f"{name.lower()}.{mode}")]
+                   for name in ("XFS", "ext4") for mode in ("none", "atomic", "sync")))]
+
+
+def fence(result: dict) -> list[str]:
+    events = {"shutdown": "the file system shuts down", "freeze": "`fsfreeze`", "drain": "`ragfs disk drain`"}
+    return [table(["event", "p99 before, ms", "p99 during, ms", "slowest before, ms", "slowest during, ms"], (
+        [label, *(result[event][phase][key] for key in ("p99_ms", "slowest_ms") for phase in ("before", "during"))]
+        for event, label in events.items()))]
+
+
+def large_tree(result: dict) -> list[str]:
+    return [f"Files: {result['files']:,}. Cache: {result['cache_mib']} MiB. Upload: {result['upload_mib']:,} MiB. "
+            f"Concurrent clients: {result['clients']}.",
+            table(["step", "seconds", "peak memory so far, MiB"],
+                  ([name.replace("_", " "), step["seconds"], step["peak_mib"]]
+                   for name, step in result["steps"].items())),
+            figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib", target="<= 256"))]
+
+
+# In the order of the page and of `bench/run all`.
+SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
+    (openviking, "Whole HTTP requests to `openviking-server`, with our module and with upstream's."),
+    (python, "Calls of the Python module on a local directory, against upstream's module without a cache."),
+    (hit, "Reads of cached 4 KiB files through all layers of RAGFS, against lookups in RocksDB's HyperClockCache."),
+    (miss, "Reads of uncached 4 KiB local files, against `open`, `read` and `close`."),
+    (write, "Writes of 4 KiB local files without syncing, with and without the cache."),
+    (coalesce, "1,000 threads read one uncached file from a slow backend at the same time."),
+    (multi_writer, "Three processes on one bucket, on one host or on three hosts with Redis, against one process."),
+    (http, "64 clients read cached 4 KiB files from `ragfs serve` and from nginx."),
+    (rclone, "`ragfs serve` and `rclone serve http --vfs-cache-mode full` serve the same bucket."),
+    (trace, "An agent's workload at several cache sizes, against simulated eviction policies."),
+    (scale, "The memory tier with a growing number of 64-byte objects."),
+    (store_hit, "Lookups in the memory tier alone, against RocksDB's HyperClockCache."),
+    (disk, "The disk tier, against plain I/O on the same disk."),
+    (backends, "Each backend with and without the cache. Database servers run on the same machine."),
+    (redis, "The Redis provider with 4 KiB values, against plain hiredis calls to the same server."),
+    (durability, "Writes of 4 KiB files in each durability mode."),
+    (fence, "The latency of HTTP requests while the cache disk fails or is taken out of service."),
+    (engines, "The Mooncake and openYuanrong providers, against each engine's own client."),
+    (large_tree, "The server's memory while it walks a large tree and transfers a large file."),
+    (disk_peers, "The disk tier, against those of foyer and Mooncake Store."))}

@@ -1,0 +1,21 @@
+"""bench/RESULTS.md is generated from bench/results.json."""
+
+import json
+import sys
+
+from support import ROOT
+
+sys.path.append(str(ROOT / "bench"))
+import report  # noqa: E402
+from report_tables import verdict  # noqa: E402
+
+
+def test_page_is_generated():
+    assert report.PAGE.read_text() == report.page(json.loads(report.RESULTS.read_text())), "run bench/report.py"
+    benchmarks = {path.stem.removeprefix("bench_") for path in (ROOT / "bench").glob("bench_*")}
+    assert set(report.SECTIONS) == benchmarks, "each benchmark needs a section in bench/report_sections.py"
+
+
+def test_target_is_judged_by_the_median():
+    assert verdict(1.4, [1.3, 1.45], "<= 1.5") == "<= 1.5: met"
+    assert verdict(0.79, [0.7, 0.9], ">= 0.8") == ">= 0.8: **missed**, uncertain"
