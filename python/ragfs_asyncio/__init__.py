@@ -1,4 +1,4 @@
-"""An asyncio client for ragfs_python that answers memory hits without a thread (docs/guides/openviking.md).
+"""An asyncio client for ragfs_python that answers memory hits without a thread (docs/reference/python.md).
 
 Thread safety: an AsyncClient may be used by several event loops at once.
 """

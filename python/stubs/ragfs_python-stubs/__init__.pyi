@@ -1,4 +1,4 @@
-"""Type stubs for ragfs_python. The calls are described in docs/guides/openviking.md."""
+"""Type stubs for ragfs_python. The calls are described in docs/reference/python.md."""
 
 from collections.abc import Awaitable, Sequence
 from typing import Any, TypedDict
