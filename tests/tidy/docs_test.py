@@ -63,24 +63,41 @@ def test_mentioned_paths_exist():
     assert not problems, "\n".join(problems)
 
 
+CHANGE_KINDS = ["Added", "Changed", "Deprecated", "Removed", "Fixed", "Security"]
+
+
 def test_changelog():
-    """One line per change, newest release first: '## Unreleased' or '## 1.2.3 (2026-12-31)', then '- what changed'."""
-    problems = []
-    name = "CHANGELOG.md"
-    content = source.lines(name)
-    assert content[0] == "# Changelog", f"{name}: first line"
-    section = None
-    for number, line in enumerate(content[1:], 2):
-        if line.startswith("#"):
-            section = line
-            if not re.fullmatch(r"## (Unreleased|\d+\.\d+\.\d+ \(\d{4}-\d\d-\d\d\))", line):
-                problems.append(f"{name}:{number}: expected '## Unreleased' or '## 1.2.3 (2026-12-31)'")
-        elif section and line and not re.fullmatch(r"- [A-Za-z`./].{8,180}", line):
-            problems.append(
-                f"{name}:{number}: expected '- what changed for the user', in at most 180 characters"
-            )
-    assert section is not None, f"{name} has no section"
-    assert not problems, "\n".join(problems)
+    """The changelog has the form of keepachangelog.com, with one line per change."""
+    title, *releases = re.split(r"^## ", source.text("CHANGELOG.md"), flags=re.M)
+    assert title.startswith("# Changelog\n")
+    assert releases and releases[0].startswith("[Unreleased]\n")
+    for number, release in enumerate(releases):
+        head, *groups = re.split(r"^### ", release, flags=re.M)
+        assert number == 0 or re.match(r"\[\d+\.\d+\.\d+\] - \d{4}-\d\d-\d\d\n", head), "expected [1.2.3] - 2026-12-31"
+        kinds = [group.partition("\n")[0] for group in groups]
+        assert kinds == [kind for kind in CHANGE_KINDS if kind in kinds], f"expected the order {CHANGE_KINDS}"
+        for group in groups:
+            for line in filter(None, group.splitlines()[1:]):
+                assert re.fullmatch(r"- .{9,180}", line), f"expected '- what changed', within 180 characters: {line}"
+
+
+def test_runbook_has_every_alert():
+    alerts = re.findall(r"- alert: (\w+)", source.text("deploy/alerts.yml"))
+    assert alerts and re.findall(r"^### (Ragfs\w+)$", source.text("docs/operations/runbook.md"), re.M) == alerts
+
+
+def test_runbook_has_every_health_result():
+    """The runbook quotes each reason of /health in bold."""
+    rules = source.text("ragfs/runtime/health_rules.cc")
+    reasons = set(re.findall(r'\((?:HealthState::)?(?:down|degraded),\s*"([^"]+)"', rules))
+    reasons.update(*re.findall(r'\(down, \w+ \? "([^"]+)" : "([^"]+)"', rules))
+    reasons.update(re.findall(r'Reason = "([^"]+)"', source.text("ragfs/runtime/health_rules.h")))
+    states = re.findall(r'case State::\w+: return "(\w+)"', source.text("ragfs/cache/provider.cc"))
+    reasons.update(f"the disk is {state}" for state in states if state != "serving")
+    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"', source.text("ragfs/server/api_status.cc"))
+    reasons.update(problem.replace("{}", "N") for problem in problems)
+    assert len(reasons) >= 18, f"the detector found only {reasons}"
+    assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/runbook.md"))) == set()
 
 
 def package_lists() -> list[str]:
