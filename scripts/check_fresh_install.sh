@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Usage: sudo scripts/check_fresh_install.sh [SUITE...]
 #
-# Tries the README's two commands as a new user. For each Debian suite (default: bookworm and trixie) it creates a
-# minimal root, clones HEAD into it, and runs ./run --exit and ./test as a normal user who may use sudo.
+# Follows the README as a new user. For each Debian suite (default: bookworm and trixie) it creates a minimal root and
+# clones HEAD into it. A normal user who may use sudo then runs ./run --exit, the examples of the README and of the
+# getting-started pages, and ./test. The examples install OpenViking and start it on our module, with fake models.
 # The root has no compiler cache and no loop devices. Prints wall and CPU times; logs go to build/fresh-install/.
-# Needs debootstrap. DEBIAN_MIRROR overrides its default mirror.
+# Needs debootstrap and PyPI. DEBIAN_MIRROR and PIP_INDEX_URL override the default mirrors.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 if [ "$(id -u)" != 0 ] || ! command -v debootstrap > /dev/null; then
@@ -18,12 +19,11 @@ scratch=$(mktemp -d /var/tmp/ragfs-fresh-XXXXXX)
 trap 'if [ $? = 0 ]; then rm -rf --one-file-system "$scratch"; else echo "The roots are kept in $scratch"; fi' EXIT
 
 create_root() {
-  unshare --mount debootstrap --variant=minbase --include=sudo "$suite" "$root" ${DEBIAN_MIRROR:+"$DEBIAN_MIRROR"}
-  cp /etc/hosts "$root/etc/hosts"
-  # As in a container image: packages start no services.
-  printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
-  chroot "$root" useradd --create-home me
-  echo 'me ALL=(ALL) NOPASSWD: ALL' > "$root/etc/sudoers.d/me"
+  scripts/create_debian_root.sh "$suite" "$root"
+  # pip must trust what this machine trusts, such as a private mirror.
+  cp /etc/ssl/certs/ca-certificates.crt "$root/etc/host-certificates.crt"
+  printf '[global]\ncert = /etc/host-certificates.crt\ntimeout = 180\n' > "$root/etc/pip.conf"
+  [ -z "${PIP_INDEX_URL:-}" ] || echo "index-url = $PIP_INDEX_URL" >> "$root/etc/pip.conf"
   git clone --quiet --no-local . "$root/home/me/ragfs"
   chroot "$root" chown -R me: /home/me
 }
@@ -60,6 +60,10 @@ for suite in "$@"; do
   echo "$suite: creating the root (log: $logs/$suite-root.log)"
   create_root > "$logs/$suite-root.log" 2>&1
   check run ./run --exit
+  # The examples come before ./test, whose packages would hide a missing one.
+  pages=docs/getting-started
+  check readme python3 tests/docs/pages.py README.md $pages/{openviking,install}.md
+  check first-steps bash -c ". .venv/bin/activate && python3 tests/docs/pages.py $pages/{first-steps,building}.md"
   check test ./test
 done
 exit "$status"

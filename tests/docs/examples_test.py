@@ -1,0 +1,51 @@
+"""The examples of the README and of the getting-started pages run, and print what the pages show."""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from openviking_environment import Environment
+from pages import SETUP, follow
+from support import BUILD, ROOT
+
+GETTING_STARTED = ROOT / "docs" / "getting-started"
+# The first has its own test below. The second only builds and installs packages, which tests/packaging does.
+SEPARATE = ("openviking.md", "packages.md")
+PAGES = [ROOT / "README.md", *sorted(page for page in GETTING_STARTED.glob("*.md") if page.name not in SEPARATE)]
+
+
+def follow_after_setup(page: Path, home: Path, programs: Path, **variables: str) -> None:
+    """Provides the results of the SETUP commands from the existing build, and runs all other commands."""
+    (home / "build").mkdir()
+    (home / "build" / "release").symlink_to(BUILD)
+    (programs / "ragfs").symlink_to(BUILD / "ragfs")
+    follow(page, home, SETUP.match, {**variables, "HOME": str(home), "PATH": f"{programs}:{os.defpath}",
+                                     "TMPDIR": os.environ["TMPDIR"], "XDG_RUNTIME_DIR": os.environ["XDG_RUNTIME_DIR"]})
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+def test_page(page, tmp_path):
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    (programs / "python3").symlink_to(sys.executable)
+    follow_after_setup(page, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
+
+
+@pytest.mark.full
+def test_openviking_page(tmp_path):
+    environment = Environment(tmp_path / "venv")
+    environment.install()
+    server = environment.python.parent / "openviking-server"  # as if OpenViking had been installed here
+    server.write_text(f"#!{environment.python}\n{environment.server_program.read_text()}")
+    server.chmod(0o755)
+    follow_after_setup(GETTING_STARTED / "openviking.md", tmp_path, server.parent, **environment.variables(tmp_path))
+
+
+def test_wrong_examples_are_detected(tmp_path):
+    for text in ("```sh\nfalse\ntrue\n```", "```sh\nfalse && true\n```", "```python\nraise ValueError\n```",
+                 "```sh\necho hits: 10\n```\n\n```text\nhits: 1\n```"):
+        (tmp_path / "page.md").write_text(text)
+        with pytest.raises(AssertionError, match="exited with 1|did not print"):
+            follow(tmp_path / "page.md", tmp_path, SETUP.match, {"PATH": os.defpath})

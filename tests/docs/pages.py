@@ -1,0 +1,102 @@
+"""Runs the shell and Python examples of a Markdown page in one shell, and compares their output with the page.
+
+A `text` block directly after an example is its expected output. Each of its lines must be printed, in that order, and
+"..." matches any text. Uses only the standard library.
+
+As a program, it follows the given pages in the clone, including the commands that install and compile. That changes the
+machine and the home directory, so only scripts/check_fresh_install.sh does it.
+"""
+
+import os
+import re
+import sys
+import tempfile
+import textwrap
+from pathlib import Path
+from typing import NamedTuple
+
+sys.path += [str(Path(__file__).parents[1]), str(Path(__file__).parents[1] / "upstream")]
+from fake_models import FakeModels  # noqa: E402
+from support import ROOT, reserved_port, run  # noqa: E402
+
+# Never run from a page: the first does not exit, and the second runs these tests. check_fresh_install.sh runs both.
+ENTRY_POINTS = re.compile(r"\./(run|test) *(#.*)?$")
+# Commands that install or compile. The tests replace them with the existing build; check_fresh_install.sh runs them.
+SETUP = re.compile(r"(sudo apt-get|scripts/install_packages\.sh|\./run --exit|cmake|python3 -m venv|pip install)\b")
+END_OF_BLOCK = "--- end of the example ---"
+
+
+class Block(NamedTuple):
+    line: int
+    language: str
+    text: str
+    follows_block: bool  # only blank lines separate it from the previous block
+
+
+def blocks(page: Path) -> list[Block]:
+    text = page.read_text()
+    return [Block(text.count("\n", 0, match.start()) + 1, match[1], textwrap.dedent(match[2]),
+                  text[:match.start()].rstrip().endswith("```"))
+            for match in re.finditer(r"^ *```(\w*)\n(.*?)^ *```$", text, re.M | re.S)]
+
+
+def script_of(examples: list[Block], is_skipped) -> str:
+    lines = ["set -e -o pipefail", "exec 2>&1"]
+    for block in examples:
+        if block.language == "python":
+            lines.append(f"python3 - << 'END_OF_PYTHON'\n{block.text}END_OF_PYTHON")
+        else:
+            lines += [line for line in block.text.splitlines() if not ENTRY_POINTS.match(line) and not is_skipped(line)]
+        # `set -e` alone ignores a failure on the left of &&.
+        lines += ["(exit $?)", f"echo '{END_OF_BLOCK}'"]
+    return "\n".join([*lines, "wait\n"])  # the page must stop its servers
+
+
+def check_output(place: str, expected: str, output: str) -> None:
+    position = 0
+    for line in expected.splitlines():
+        found = re.compile(".*".join(map(re.escape, line.split("..."))) + "$", re.M).search(output, position)
+        assert found, f"{place}: the example did not print {line!r}, but:\n{output}"
+        position = found.end()
+
+
+def follow(page: Path, folder: Path, is_skipped, variables: dict[str, str], timeout_s: float | None = 500) -> None:
+    """Runs the page in `folder` with exactly these variables. Fails if a command fails or prints something else.
+
+    The default ports are replaced with free ones, and OpenAI with a stand-in on loopback.
+    """
+    found = blocks(page)
+    examples = [block for block in found if block.language in ("sh", "python")]
+    assert examples, f"{page} has no examples"
+    with reserved_port() as ragfs_port, reserved_port() as openviking_port, FakeModels() as models, \
+            tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
+        ports = {"8080": str(ragfs_port), "1933": str(openviking_port)}
+        text = re.sub(r"\b(8080|1933)\b", lambda match: ports[match[0]], script_of(examples, is_skipped))
+        script.write(text.replace("https://api.openai.com/v1", models.url))
+        script.flush()
+        settings = [f"{name}={value}" for name, value in variables.items()]
+        output = run(["env", "-i", *settings, "bash", script.name], cwd=folder, timeout=timeout_s)
+    print(output)
+    outputs = dict(zip(examples, output.split(END_OF_BLOCK)))
+    for example, block in zip(found, found[1:]):
+        if block.language == "text" and block.follows_block and example in outputs:
+            check_output(f"{page}:{block.line}", block.text, outputs[example])
+
+
+def main() -> None:
+    done = set()
+
+    def is_repeated(line: str) -> bool:
+        """Several pages install the module. Compiling it once is enough."""
+        repeated = line == "pip install ." and line in done
+        done.add(line)
+        return repeated
+
+    for name in sys.argv[1:]:
+        print(f"Following {name}", flush=True)
+        follow(ROOT / name, ROOT, is_repeated, dict(os.environ), timeout_s=None)
+    print(f"followed {len(sys.argv) - 1} pages")
+
+
+if __name__ == "__main__":
+    main()
