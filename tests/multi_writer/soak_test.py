@@ -47,7 +47,9 @@ class Deployment:
     def __init__(self, stack: contextlib.ExitStack, endpoint: str, redis, seed: int):
         self._stack, self._redis = stack, redis
         self._s3_link, self._redis_link = (stack.enter_context(Link(port)) for port in (port_of(endpoint), redis.port))
-        disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "flush_ms": 500}
+        # Small caches and thread pools reach their limits during the warm-up.
+        disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "flush_ms": 500,
+                "read_threads": 2}
         self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
                         self.start_server(embedded={"dram_bytes": "8MiB", "disk": {**disk, "admission": "on_put"}})]
         self.load = Workload(self.servers, seed)
@@ -57,6 +59,7 @@ class Deployment:
         host = self._stack.enter_context(Host())
         s3 = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{self._s3_link.port}", "access_key_id": KEY,
               "secret_access_key_env": "S3_SECRET"}
+        cache["prefetch"] = {"concurrency": 4}
         cache["coordination"] = {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}
         server = self._stack.enter_context(host.call(
             Server, mounts=f"      - {json.dumps({'path': ROOT, 'type': 's3fs', 's3': s3})}\n", cache=json.dumps(cache),
@@ -155,9 +158,18 @@ def hit_ratios(counters: Counter) -> tuple[float, float]:
     return counters["hits"] / reads, (counters["hits"] - counters["version checks"]) / reads
 
 
+def descriptors(server: Server) -> int:
+    """Omits one descriptor for each existing file of the disk tier, because their number varies with the load."""
+    targets = []
+    for link in Path(f"/proc/{server.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            targets.append(os.readlink(link))
+    return len(targets) - len({target for target in targets if target.endswith(".data")})
+
+
 def resources(server: Server) -> dict:
     assert server.alive()
-    return {"RSS, MiB": server.memory_bytes() / 2**20, "descriptors": server.open_files(),
+    return {"RSS, MiB": server.memory_bytes() / 2**20, "descriptors": descriptors(server),
             "threads": len(list(Path(f"/proc/{server.process.pid}/task").iterdir()))}
 
 
