@@ -51,7 +51,11 @@ def python(result: dict) -> list[str]:
     rows.append(Row("read, upstream with a cache, µs", "hit_vs_memory", "ours_cached.read", "upstream_cached.read",
                     ">= 25"))
     return [RANGE_NOTE, comparison(result, rows, "upstream", "speed-up"),
-            figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300"))]
+            figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
+            "The other two configurations. Upstream's cache is our provider library.",
+            table(["call", "upstream with a cache, µs", "RAGFS without a cache, µs"],
+                  ([label, result[f"upstream_cached.{call}"], result[f"ours.{call}"]]
+                   for call, (label, _) in calls.items()))]
 
 
 def hit(result: dict) -> list[str]:
