@@ -19,7 +19,7 @@ TESTS = ROOT / "tests" / "python"
 sys.path[:0] = [str(TESTS), str(TESTS.parent)]
 import upstream  # noqa: E402
 
-EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: embedded\n"
+NO_SYNC = "python:\n  durability: none\n"  # upstream does not sync either
 PYTHON = "/usr/bin/python3"
 GENERATED_DIRECTORIES, GENERATED_FILES = 12, 300
 NS_PER_US = 1000
@@ -111,10 +111,10 @@ def main() -> None:
     ours, upstream_dir = ROOT / "build" / "release" / "python", upstream.directory()
     with tempfile.TemporaryDirectory() as work:
         config = Path(work, "ragfs.yaml")
-        config.write_text(EMBEDDED)
+        config.write_text(NO_SYNC)
         library = str(ROOT / "build" / "release" / "libragfs_openviking.so")
         kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", library),
-                 "ours": (ours, "", ""), "ours_cached": (ours, str(config), "")}
+                 "ours_default": (ours, "", ""), "ours_cached": (ours, str(config), "")}
         results = {kind: [] for kind in kinds}
         for number in range(3 if quick else 5):
             for kind, (module, file, provider) in kinds.items():

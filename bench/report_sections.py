@@ -52,9 +52,9 @@ def python(result: dict) -> list[str]:
                     ">= 25"))
     return [RANGE_NOTE, comparison(result, rows, "upstream", "speed-up"),
             figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
-            "The other two configurations. Upstream's cache is our provider library.",
-            table(["call", "upstream with a cache, µs", "RAGFS without a cache, µs"],
-                  ([label, result[f"upstream_cached.{call}"], result[f"ours.{call}"]]
+            "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is our provider library.",
+            table(["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
+                  ([label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
                    for call, (label, _) in calls.items()))]
 
 
