@@ -38,6 +38,8 @@ print(json.dumps(result))
 std::filesystem::path find_openviking_server() {
   std::error_code error;
   std::vector<std::filesystem::path> folders = {std::filesystem::read_symlink("/proc/self/exe", error).parent_path()};
+  // auditwheel moves this program from PREFIX/bin to PREFIX/lib/pythonX.Y/site-packages/ragfs_python.scripts.
+  if (folders[0].extension() == ".scripts") folders[0] /= "../../../../bin";
   const char* const search_path = std::getenv("PATH");
   for (const std::string_view folder : split_text(search_path == nullptr ? "" : search_path, ':')) {
     if (!folder.empty()) folders.emplace_back(folder);

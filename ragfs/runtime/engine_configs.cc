@@ -22,9 +22,10 @@ std::string find_installed_file(const std::string& name) {
     if (module.extension() == ".so" || module.filename().string().contains(".so.")) self = module;
   }
   const std::filesystem::path directory = self.parent_path();
-  // In order: the build tree, the installed program, the installed library, the Python module in the build tree.
-  for (const auto& candidate :
-       {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs", directory / ".."}) {
+  // In order: the build tree, the installed program, the installed library, the Python module in the build tree,
+  // the program in a wheel that auditwheel has repaired.
+  for (const auto& candidate : {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs",
+                                directory / "..", directory / "../ragfs"}) {
     if (std::filesystem::exists(candidate / name, error)) return (candidate / name).lexically_normal();
   }
   return {};
