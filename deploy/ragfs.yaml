@@ -1,4 +1,4 @@
-# A configuration for ragfs.service. Copy it to /etc/ragfs/ragfs.yaml. `ragfs config keys` describes all settings.
+# The configuration of ragfs.service, in /etc/ragfs/ragfs.yaml. `ragfs config keys` describes all settings.
 storage:
   agfs:
     mounts:

@@ -17,10 +17,6 @@ if [ "${#missing[@]}" -gt 0 ]; then
   exit 1
 fi
 
-# One compiler per core, if there is 1.5 GiB of memory for each.
-jobs=$(awk -v cores="$(nproc)" '/^MemTotal:/ { n = int($2 / 1572864); print (n < 1 ? 1 : n < cores ? n : cores) }' \
-  /proc/meminfo)
-
 echo "Building in build/$preset ..."
 # CMake cannot reuse the cache of a checkout that was moved.
 fresh=()
@@ -28,4 +24,4 @@ recorded=$(sed -n 's/^CMAKE_HOME_DIRECTORY:INTERNAL=//p' "build/$preset/CMakeCac
 [ "$recorded" -ef . ] || fresh=(--fresh)
 # Always configure, so that a newly installed library is found.
 cmake --preset "$preset" "${fresh[@]}" > /dev/null
-exec ninja -C "build/$preset" -j "${RAGFS_BUILD_JOBS:-$jobs}" "$@"
+exec ninja -C "build/$preset" -j "$(scripts/build_jobs.sh)" "$@"

@@ -5,9 +5,11 @@ import fcntl
 import mmap
 import os
 import random
+import shutil
 import signal
 import socket
 import subprocess
+import sys
 import threading
 import time
 from pathlib import Path
@@ -136,3 +138,11 @@ def build_with_clang(*targets: str) -> None:
         run(["cmake", "--preset", "clang"], cwd=ROOT)
         if targets:
             run(["cmake", "--build", CLANG_BUILD, "--parallel", str(JOBS), "--target", *targets], timeout=None)
+
+
+def build_package(kind: str, folder: Path) -> Path:
+    """Builds the package "deb" or "wheel", and returns a copy of it in `folder`."""
+    with build_lock("packages"):
+        run([ROOT / "scripts/build_packages.sh", kind], env={"PYTHON": sys.executable}, timeout=None)
+        [package] = (ROOT / "build/packages").glob("*.deb" if kind == "deb" else "*.whl")
+        return Path(shutil.copy(package, folder))

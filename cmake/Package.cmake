@@ -1,0 +1,33 @@
+# The Debian package (docs/getting-started/packages.md). `cpack` makes it from any complete build that has the server.
+
+set(CPACK_GENERATOR DEB)
+set(CPACK_PACKAGE_CONTACT "RAGFS maintainers <maintainers@ragfs.example>" CACHE STRING "Maintainer of the package")
+set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "file system and cache for agent context databases")
+set(CPACK_DEBIAN_PACKAGE_DESCRIPTION "\
+RAGFS mounts local directories, S3 buckets and SQL databases into one tree,
+and keeps a coherent cache in front of them.
+
+This package has the command-line program, the HTTP server with a systemd
+service, the C++ library, and the cache provider library for OpenViking.")
+set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
+set(CPACK_DEBIAN_PACKAGE_SECTION net)
+set(CPACK_DEBIAN_COMPRESSION_TYPE xz)
+set(CPACK_STRIP_FILES ON)
+
+set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
+# The standalone program comes first, so that a container does not get all of systemd.
+set(CPACK_DEBIAN_PACKAGE_DEPENDS "systemd-standalone-sysusers | systemd-sysusers")
+set(CPACK_DEBIAN_PACKAGE_RECOMMENDS ca-certificates)
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS python3)  # for the Mooncake host
+
+set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA conffiles postinst postrm prerm triggers)
+list(TRANSFORM CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA PREPEND ${PROJECT_SOURCE_DIR}/deploy/debian/)
+set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+
+set(CPACK_PRE_BUILD_SCRIPTS ${CMAKE_CURRENT_LIST_DIR}/DebianLayout.cmake)
+set(CPACK_RAGFS_SOURCE_DIR ${PROJECT_SOURCE_DIR})
+set(CPACK_RAGFS_PLUGIN_DIR ${RAGFS_PLUGIN_DIR})
+set(CPACK_VERBATIM_VARIABLES ON)
+set(CPACK_MONOLITHIC_INSTALL ON)
+include(CPack)

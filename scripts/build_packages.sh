@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Usage: scripts/build_packages.sh [deb] [wheel]     (default: both)
+#
+# Builds the Debian package and the wheel into build/packages/. PYTHON names the interpreter that the wheel is for.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+output=build/packages
+
+build_deb() {
+  scripts/install_packages.sh build packaging
+  scripts/build.sh release ragfs_programs ragfs_shared ragfs_openviking
+  cpack --config build/release/CPackConfig.cmake -B "$scratch"
+  rm -f "$output"/*.deb
+  mv "$scratch"/*.deb "$output"
+}
+
+build_wheel() {
+  local tools=$scratch/tools/bin
+  scripts/install_packages.sh build python packaging
+  "${PYTHON:-python3}" -I -m venv "$scratch/tools"
+  "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf
+  CMAKE_BUILD_PARALLEL_LEVEL=$(scripts/build_jobs.sh) "$tools/pip" wheel --verbose --disable-pip-version-check \
+    --no-deps --wheel-dir "$scratch" --config-settings=build-dir=build/wheel .
+  rm -f "$output"/*.whl
+  # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on.
+  PATH=$tools:$PATH auditwheel repair --wheel-dir "$output" "$scratch"/*.whl
+}
+
+(($#)) || set -- deb wheel
+for kind in "$@"; do
+  if [[ $kind != deb && $kind != wheel ]]; then
+    echo "usage: scripts/build_packages.sh [deb] [wheel]" >&2
+    exit 2
+  fi
+done
+mkdir -p "$output"
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+for kind in "$@"; do "build_$kind"; done
+ls "$output"/*
