@@ -1,0 +1,28 @@
+# The RAGFS server (docs/getting-started/packages.md). Build it at the top of the repository:
+#   docker build --file deploy/Dockerfile --tag ragfs .
+ARG DEBIAN_RELEASE=bookworm
+
+FROM debian:${DEBIAN_RELEASE}-slim AS build
+WORKDIR /source
+COPY packages packages
+COPY scripts/install_packages.sh scripts/
+RUN scripts/install_packages.sh build packaging
+COPY . .
+RUN scripts/build_packages.sh deb
+
+FROM debian:${DEBIAN_RELEASE}-slim
+# A fixed ID keeps the files in a volume accessible to later images.
+RUN groupadd --gid 10001 ragfs \
+ && useradd --uid 10001 --gid ragfs --home-dir /var/lib/ragfs --no-create-home --shell /usr/sbin/nologin ragfs
+RUN --mount=from=build,source=/source/build/packages,target=/packages \
+    apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends /packages/*.deb ca-certificates curl \
+ && rm -rf /var/lib/apt/lists/*
+USER 10001:10001
+VOLUME /var/lib/ragfs
+EXPOSE 8080
+# The server may or may not use TLS. The probe sends no secret, so it does not verify the certificate.
+HEALTHCHECK --interval=10s --start-period=30s \
+    CMD curl --noproxy '*' -fsk https://127.0.0.1:8080/ready || curl --noproxy '*' -fsS http://127.0.0.1:8080/ready
+ENTRYPOINT ["ragfs"]
+CMD ["--config", "/etc/ragfs/ragfs.yaml", "serve"]

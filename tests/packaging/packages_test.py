@@ -1,0 +1,192 @@
+"""Installs and runs the packages in a minimal Debian system without a compiler. Needs root and a Debian mirror."""
+
+import contextlib
+import json
+import os
+import platform
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support import ROOT, build_lock, build_package, run, wait_until
+
+# The mount namespaces of the containers would keep the loop devices of other tests mounted.
+pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.skipif(os.getuid() != 0, reason="requires root")]
+
+APT = "DEBIAN_FRONTEND=noninteractive apt-get --yes --quiet --no-install-recommends"
+CURL = "curl --fail --silent --show-error"
+FILE_URL = "'http://127.0.0.1:8080/api/v1/files?path=/note.md'"
+USE_MODULE = """
+import asyncio, ragfs_asyncio.openviking, ragfs_python
+client = ragfs_python.RAGFSBindingClient(config={"service_name": "demo"})
+client.mount("localfs", "/local", {"local_dir": "files"})
+client.write("/local/note.md", b"hello")
+for _ in range(100):
+    assert client.read("/local/note.md") == b"hello"
+assert client.cache_stats()["hits"] > 0, client.cache_stats()
+assert asyncio.run(ragfs_asyncio.AsyncClient(client).read("/local/note.md")) == b"hello"
+"""
+
+
+class Debian:
+    """A private copy of a new system of this machine's release. `packages` appears in it as /packages."""
+
+    def __init__(self, folder: Path):
+        self.root, self.init_pid = folder / "root", None
+        release = platform.freedesktop_os_release()["VERSION_CODENAME"]
+        original = ROOT / "build" / f"debian-{release}"
+        with build_lock("debian"):
+            if not original.exists():
+                run([ROOT / "scripts/create_debian_root.sh", release, self.root], timeout=None)
+                shutil.rmtree(original.with_suffix(".new"), ignore_errors=True)
+                run(["mv", self.root, original.with_suffix(".new")])
+                original.with_suffix(".new").rename(original)
+        run(["cp", "-a", original, self.root])
+        self.packages = self.root / "packages"
+        self.packages.mkdir()
+        self.nspawn = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=pipe",
+                       f"--directory={self.root}", f"--machine=ragfs-test-{os.getpid()}"]
+
+    def sh(self, script: str, user: str = "root") -> str:
+        """Runs a script in the booted system, or else in a new container that has this machine's network."""
+        enter = ["nsenter", "--all", f"--target={self.init_pid}"] if self.init_pid else [*self.nspawn, "--as-pid2"]
+        return run([*enter, "env", "-i", "/sbin/runuser", "--login", user, "-c", f"set -e; {script}"], timeout=1800)
+
+    def assert_has_no_compiler(self) -> None:
+        assert self.sh("for name in cc c++ gcc g++ clang; do command -v $name || true; done") == ""
+
+    @contextlib.contextmanager
+    def started(self, *options: str):
+        """Runs a container with a private network. Within the block, sh() enters it."""
+        with subprocess.Popen([*self.nspawn, "--private-network", *options], stdin=subprocess.DEVNULL) as container:
+            def find_init() -> bool:
+                assert container.poll() is None, "the container has stopped"
+                found = subprocess.run(["pgrep", "--parent", str(container.pid), "--exact", "systemd|ragfs"],
+                                       capture_output=True, check=False).stdout
+                self.init_pid = int(found) if found else None
+                return self.init_pid is not None
+
+            try:
+                assert wait_until(find_init)
+                yield container
+            finally:
+                if container.poll() is None:
+                    os.kill(self.init_pid or container.pid, signal.SIGKILL)
+                self.init_pid = None
+
+    def wait_for(self, condition: str, user: str = "root") -> None:
+        assert wait_until(lambda: self.sh(f"if ({condition}) > /dev/null; then echo yes; fi", user), 180), condition
+
+
+def make_next_version(package: Path, folder: Path) -> None:
+    """Writes next.deb, which has a higher version and a different default configuration."""
+    run(["dpkg-deb", "--raw-extract", package, folder])
+    run(["sed", "-i", "s/^Version: .*/&+next/", folder / "DEBIAN/control"])
+    run(["sed", "-i", "$a# a new default", folder / "etc/ragfs/ragfs.yaml"])
+    run(["dpkg-deb", "-Znone", "--build", folder, package.with_name("next.deb")])
+
+
+def check_command_line(system: Debian) -> None:
+    assert system.sh("mkdir files; ragfs --root files write /a.md hello > /dev/null; ragfs --root files cat /a.md",
+                     "me") == "hello"
+    assert "s3fs" in system.sh("ragfs version", "me")
+    system.sh("ragfs --config /etc/ragfs/ragfs.yaml config check")
+    assert "not found" not in system.sh("ldd $(dpkg --listfiles ragfs | grep -E '[.]so$|ragfs-engine-host$')")
+    system.sh("cd /usr/share; ls man/man1/ragfs.1.gz bash-completion/completions/ragfs zsh/vendor-completions/_ragfs"
+              " fish/vendor_completions.d/ragfs.fish doc/ragfs/copyright")
+
+
+def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
+    system = Debian(tmp_path)
+    package = build_package("deb", system.packages)
+    run(["lintian", "--fail-on=error,warning", package], timeout=1800)
+    make_next_version(package, tmp_path / "next")
+    install = f"{APT} install /packages/{package.name}"
+    system.sh(f"rm /usr/sbin/policy-rc.d; {APT} update; {APT} install systemd curl; {install} --download-only")
+
+    def service(name: str) -> str:
+        return system.sh(f"systemctl show --value --property={name} ragfs").strip()
+
+    def read_note() -> str:
+        system.wait_for(f"{CURL} http://127.0.0.1:8080/ready")
+        return system.sh(f"{CURL} {FILE_URL}", "me")
+
+    with system.started("--boot"):
+        system.wait_for("systemctl is-active multi-user.target")
+        system.sh(install)
+        system.assert_has_no_compiler()
+        check_command_line(system)
+        assert (service("UnitFileState"), service("ActiveState")) == ("disabled", "inactive")
+
+        system.sh("sudo systemctl enable --now ragfs", "me")
+        system.wait_for(f"{CURL} http://127.0.0.1:8080/ready")
+        system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
+        assert read_note() == "kept"
+        pid = service("MainPID")
+        assert system.sh(f"stat -c %U /proc/{pid}/status /var/lib/ragfs/data/note.md") == "ragfs\nragfs\n"
+        system.sh("echo '# edited' >> /etc/ragfs/ragfs.yaml; systemctl reload ragfs")
+        system.wait_for("journalctl --unit ragfs | grep action=reloaded")
+        assert f"process {pid}" in system.sh("sudo -u ragfs ragfs -c /etc/ragfs/ragfs.yaml doctor", "me")
+
+        system.sh("dpkg --force-confold --install /packages/next.deb")
+        assert service("MainPID") not in (pid, "0") and read_note() == "kept"
+        assert system.sh("tail -n 1 /etc/ragfs/ragfs.yaml") == "# edited\n"
+
+        system.sh(f"{APT} remove ragfs; test ! -e /usr/bin/ragfs")
+        assert service("ActiveState") == "inactive"
+        system.sh("dpkg --install /packages/next.deb")
+        assert service("UnitFileState") == "enabled"
+        assert system.sh("tail -n 1 /etc/ragfs/ragfs.yaml") == "# edited\n"
+        system.sh("systemctl start ragfs")
+        assert read_note() == "kept"
+
+        system.sh(f"echo key > /etc/ragfs/key; {APT} purge ragfs")
+        assert service("ActiveState") == "inactive"
+        assert system.sh("find /etc /usr /var/log -path '*ragfs*'").split() == ["/etc/ragfs", "/etc/ragfs/key"]
+        assert system.sh("stat -c %U /var/lib/ragfs/data/note.md; cat /var/lib/ragfs/data/note.md") == "ragfs\nkept"
+
+
+def test_last_stage_of_the_dockerfile_runs_a_healthy_server(tmp_path):
+    """Executes the instructions without a Docker engine."""
+    stage = (ROOT / "deploy/Dockerfile").read_text().replace("\\\n", "").rpartition("\nFROM ")[2]
+    instructions = re.findall(r"^([A-Z]+) +(?:--\S+ +)*(.*)", stage, re.MULTILINE)
+    image = dict(instructions)
+    assert set(image) == {"RUN", "USER", "VOLUME", "EXPOSE", "HEALTHCHECK", "ENTRYPOINT", "CMD"}
+    system = Debian(tmp_path)
+    build_package("deb", system.packages)
+    for name, script in instructions:
+        if name == "RUN":
+            system.sh(script)
+    system.assert_has_no_compiler()
+    assert not (system.root / "usr/lib/systemd/systemd").exists()
+    health_check = image["HEALTHCHECK"].removeprefix("CMD ")
+
+    user, group = image["USER"].split(":")
+    with system.started("--", "setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups",
+                        *json.loads(image["ENTRYPOINT"]), *json.loads(image["CMD"])) as container:
+        system.wait_for(health_check, "me")
+        system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
+        os.kill(system.init_pid, signal.SIGTERM)  # as `docker stop` does
+        assert container.wait(120) == 0
+    assert (system.root / image["VOLUME"][1:] / "data/note.md").stat().st_uid == int(user) != 0
+
+
+def test_wheel_needs_nothing_but_python(tmp_path):
+    system = Debian(tmp_path)
+    wheel = build_package("wheel", system.packages)
+    assert "manylinux" in wheel.name
+    system.sh(f"{APT} update; {APT} install python3-venv")
+    system.assert_has_no_compiler()
+    system.sh(f"python3 -m venv venv; venv/bin/pip install --no-index /packages/{wheel.name}; mkdir files", "me")
+    system.sh(f"venv/bin/python3 -c {shlex.quote(USE_MODULE)}", "me")
+    assert system.sh("venv/bin/ragfs --root files cat /note.md", "me") == "hello"
+    system.sh("cd venv/lib/python3*/site-packages; ls ragfs_python-stubs/__init__.pyi ragfs_asyncio/py.typed", "me")
+    # Python brings libraries such as OpenSSL and SQLite, so success alone does not show that these are in the wheel.
+    libraries = system.sh("ldd venv/lib/python3*/site-packages/ragfs_python*.so", "me")
+    external = set(re.findall(r"(lib[\w+]+)\S* => /(?:usr/)?lib", libraries))
+    assert {"libc"} <= external <= {"libc", "libgcc_s", "libm", "libresolv", "libstdc++", "libz"}
