@@ -4,8 +4,8 @@
 #include <string>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/coordination/log_positions.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -19,13 +19,14 @@ FileInfo object_store_directory(PathView path) {
 
 }  // namespace
 
-ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, size_t log_objects)
-    : mount_(mount), domain_(domain), path_(path), log_objects_(log_objects) {
+ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
+    : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
   const bool is_private = domain.tiers().near() == nullptr && domain.tiers().has_memory_tier();
   if (traits.type != "s3fs" || !is_private || path.is_root() || !mount.serves(path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
-  before_ = mount.identity()->coordinator->view().now();
+  before_ = log_.now();
+  entries_before_ = log_.applied_entries();
   if (collect()) return;
   before_ = Stamp();
   absent_at_ns_.reset();
@@ -41,7 +42,7 @@ bool ListingUpdate::collect() {
       continue;
     }
     const std::optional<CacheHit> hit = domain_.reader().try_lookup(MountPath(mount_, dir).at, ObjectKind::listing);
-    const bool is_usable = hit && !mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns);
+    const bool is_usable = hit && may_update(hit->envelope.info);
     const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
     if (!view) {
       if (absent_at_ns_) listings_.push_back({dir, child, {}, *absent_at_ns_});  // the mutation creates `dir`
@@ -56,11 +57,14 @@ bool ListingUpdate::collect() {
   return true;
 }
 
-// If the mode is that of a later epoch, the result does not matter, because `commit` is no longer a valid stamp.
+bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
+  return !mount_.is_due_for_revalidation(listing.filled_at_ns) && listing.stamp >= log_.last_gap_or_foreign_mark();
+}
+
+// Without a gap, the view has counted every entry up to `commit`, and two of them belong to this mutation.
 bool ListingUpdate::was_alone(Stamp commit) const {
-  if (before_.epoch == 0) return false;
-  const std::optional<uint64_t> step = positions_per_entry(mount_.identity()->coordinator->status().mode, log_objects_);
-  return step && commit == Stamp{before_.epoch, before_.position + 2 * *step};
+  return before_.epoch != 0 && commit.epoch == before_.epoch && log_.applied_entries() == entries_before_ + 2 &&
+         log_.last_gap_or_foreign_mark() <= before_.position;
 }
 
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
@@ -72,6 +76,7 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
     if (old != siblings.end() && old->kind != entry.kind) return false;
   }
   for (Listing& listing : listings_) {
+    RAGFS_PAUSE_POINT("listing_update.before_store");
     std::erase_if(listing.entries, [&](const FileInfo& old) { return old.name == listing.child.name(); });
     listing.entries.push_back(listing.child == path_ ? entry : object_store_directory(listing.child));
     normalize_listing(listing.entries);

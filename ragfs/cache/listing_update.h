@@ -4,8 +4,9 @@
 // new entries, and stores the results with the stamp of the commit. It does so only if the intent and the commit are
 // the only new entries of the log. A listing keeps its age, so outside changes are noticed as early as without it.
 //
-// It applies only to a provider in this process. In a shared one, the new stamp would let another node serve content
-// from before one of its own marks. Removals are not covered: they may also remove ancestors or uncover hidden keys.
+// A listing from before another node's mark is not updated. That node may take over this one's cache directory, and
+// would then trust the new stamp. Only a provider in this process is used, because the lookups must not block.
+// Removals are not covered: they may also remove ancestors or uncover hidden keys.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -20,8 +21,7 @@ namespace ragfs {
 class ListingUpdate {
  public:
   // Call with the mutation's locks, before its intent. Never blocks. The arguments must outlive this object.
-  // `log_objects`: the number of objects that the intent will name.
-  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, size_t log_objects);
+  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path);
 
   // True if the listings showed that the path did not exist.
   bool was_absent() const { return absent_at_ns_.has_value(); }
@@ -41,7 +41,8 @@ class ListingUpdate {
 
   // False if a listing shows that an ancestor is not a directory, or if a name is not listed like others.
   bool collect();
-  // True if the log has no entry between `before_` and `commit`, except the intent of this mutation.
+  bool may_update(const EnvelopeInfo& listing) const;
+  // True if the intent and the commit of this mutation are the only entries of the log since the constructor.
   bool was_alone(Stamp commit) const;
   // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
   bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
@@ -49,7 +50,8 @@ class ListingUpdate {
   MountState& mount_;
   CoherenceDomain& domain_;
   const PathView path_;
-  const size_t log_objects_;
+  const LogView& log_;
+  uint64_t entries_before_ = 0;          // LogView::applied_entries() before the listings were copied
   Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
   std::vector<Listing> listings_;        // from the root downward
   std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors

@@ -137,7 +137,6 @@ class WritePath::Write {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
-    const size_t log_objects = adds_entry ? plan_.log_objects().size() : 0;
     if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
     // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
     // the directory is renamed or removed, the keys no longer identify the affected entries.
@@ -146,7 +145,7 @@ class WritePath::Write {
       if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
     }
     if (adds_entry && !whole_backend_) {
-      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().target->path, log_objects);
+      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().target->path);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_->begin(has_content || proves_existence, deadline);

@@ -86,6 +86,7 @@ void LogView::reset(uint64_t epoch) {
   epoch_ = epoch;
   position_ = 0;
   floor_ = kNoPosition;
+  gap_or_foreign_mark_ = kNoPosition;
   summaries_ = {};
   publish_summaries();
   open_intents_.clear();
@@ -97,15 +98,19 @@ void LogView::reset(uint64_t epoch) {
 void LogView::apply(const LogReply& reply) {
   const uint64_t applied = position();
   if (reply.head <= applied) return;
+  uint64_t new_entries = 0;
   if (reply.gap) {
     apply_gap(reply);
   } else {
     for (const LogEntry& entry : reply.entries) {
-      if (entry.position > applied) apply_entry(entry);
+      if (entry.position <= applied) continue;
+      apply_entry(entry);
+      ++new_entries;
     }
   }
   publish_summaries();
   position_.store(reply.head, std::memory_order_release);
+  applied_entries_.fetch_add(new_entries, std::memory_order_release);
 }
 
 void LogView::apply_entry(const LogEntry& entry) {
@@ -120,12 +125,13 @@ void LogView::apply_entry(const LogEntry& entry) {
 
 void LogView::apply_mark(const LogEntry& mark) {
   const auto own = own_marks_.find(mark.id);
-  if (own == own_marks_.end()) return;
+  if (own == own_marks_.end()) return gap_or_foreign_mark_.store(mark.position, std::memory_order_release);
   if (own->second) return floor_.store(mark.position, std::memory_order_release);
   for (const ObjectId object : mark.objects) raise_record(object, mark.position, kSuspectTag);
 }
 
 void LogView::apply_gap(const LogReply& reply) {
+  gap_or_foreign_mark_.store(reply.head, std::memory_order_release);
   if (rule_enabled(Rule::kGapRaisesFloor)) {
     floor_.store(reply.head, std::memory_order_release);
   } else if (position() == 0) {

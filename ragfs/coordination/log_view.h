@@ -48,12 +48,17 @@ class LogView {
   bool subtrees_changed_since(Stamp stamp) const noexcept;
   // The position of the last applied entry, or 0 after reset().
   uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
+  // The number of entries applied so far, in all epochs. It is published after their effects, and omits those in a gap.
+  uint64_t applied_entries() const noexcept { return applied_entries_.load(std::memory_order_acquire); }
+  // The position of the last gap, or of the last mark of another node. Some node may doubt the entries below it,
+  // although check() accepts them here.
+  uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
   bool has_open_intents() const { return !open_intents_.empty(); }
 
   // Forgets everything. Nothing is valid before the next apply().
   void reset(uint64_t epoch);
   // Skips entries that are already applied, and replies whose head is not newer. A gap raises the floor before it
-  // replaces the open intents. The marks of other nodes only affect watches.
+  // replaces the open intents. The marks of other nodes do not affect check().
   void apply(const LogReply& reply);
   // Until forget_mark(), the mark `id` is this node's own. Older stamps of its objects then need revalidation, or all
   // older stamps if it `raises_floor`. That takes effect before now() shows the mark, in whichever reply it arrives.
@@ -96,6 +101,8 @@ class LogView {
   std::atomic<uint64_t> epoch_{0};
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
+  std::atomic<uint64_t> applied_entries_{0};
+  std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};  // by kind: the lowest safe stamp
 
   std::array<Summary, 2> summaries_;

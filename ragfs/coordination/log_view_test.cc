@@ -31,6 +31,20 @@ class LogViewTest : public ::testing::Test {
   LogView view;
 };
 
+TEST_F(LogViewTest, CountsEachEntryOnceAndNotesGapsAndForeignMarks) {
+  const LogEntry first{intent, 1, {kFile}, 0, 14};
+  view.apply({.head = 14, .entries = {first}});
+  view.apply({.head = 30, .entries = {first, {commit, 1, {kFile}, 0, 30}}});
+  view.expect_mark(2, false);
+  append(mark, 2, {kFile});
+  EXPECT_EQ(view.applied_entries(), 3U);
+  EXPECT_EQ(view.last_gap_or_foreign_mark(), 10U);
+  append(mark, 3, {kFile});
+  EXPECT_EQ(view.last_gap_or_foreign_mark(), 32U);
+  view.apply({.head = 50, .gap = true});
+  EXPECT_EQ(view.last_gap_or_foreign_mark(), 50U);
+}
+
 TEST_F(LogViewTest, NothingIsValidBeforeJoiningOrInAnotherEpoch) {
   EXPECT_EQ(view.now(), (Stamp{kEpoch, 10}));
   EXPECT_EQ(check(kFile, 10), valid);

@@ -1,10 +1,15 @@
 // A node's own writes keep its cached S3 listings valid, and writes of other nodes and programs are not hidden by that.
 #include <fmt/format.h>
 
+#include <array>
 #include <atomic>
+#include <random>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/coordination/redis/redis_log.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tests/redis/redis_server.h"
 #include "tests/s3/two_nodes_fixture.h"
 
 namespace ragfs::s3_test {
@@ -64,7 +69,102 @@ TEST_F(S3ListingUpdates, OwnWritesNeedNoNewListing) {
   compare({"/", "/a", "/a/d"});
 }
 
-TEST_F(S3ListingUpdates, IncludeConcurrentChangesOfOtherNodes) {
+// The parameter is the kind of log.
+class S3ListingUpdatesByLog : public S3ListingUpdates, public ::testing::WithParamInterface<std::string> {
+ protected:
+  static constexpr size_t kWriters = 3;
+  static constexpr std::array kDirs = {"/r", "/r/a", "/r/a/b"};
+
+  LogGrant make_grant() override {
+    if (GetParam() == "ring") return S3ListingUpdates::make_grant();
+    redis::RedisConfig redis_config;
+    redis_config.endpoints = {*redis::Endpoint::parse(redis_server_.emplace().endpoint())};
+    redis_config.connect_timeout_ms = 20'000;
+    const std::shared_ptr<redis::RedisClient> client = redis::RedisClient::create(redis_config).value();
+    return {.epoch = 1,
+            .mode = CoordinationMode::redis,
+            .log = open_redis_log(client, "t", 1, "", Deadline::in_ms(20'000), 20'000).value(),
+            .read_lease_ns = 10 * kNsPerMs};
+  }
+  void TearDown() override {
+    PausePoints::clear();
+    ours.reset();
+    theirs.reset();
+  }
+
+  // Each writer has one file in each directory, which grows with every write.
+  void grow_file(FileSystem& node, size_t writer, size_t dir) {
+    const size_t size = acknowledged_sizes_[dir][writer] + 1;
+    const std::string path = fmt::format("{}/{}", kDirs[dir], writer);
+    ASSERT_EQ(kind(node.write(ctx, P(path), std::string(size, 'x'), 0, WriteFlag::create)), "ok");
+    acknowledged_sizes_[dir][writer] = size;
+  }
+  void expect_acknowledged_sizes(FileSystem& node, size_t dir) {
+    std::array<size_t, kWriters> before{};
+    for (size_t writer = 0; writer < kWriters; ++writer) before[writer] = acknowledged_sizes_[dir][writer];
+    const std::vector<FileInfo> entries = node.read_dir(ctx, P(kDirs[dir])).value();
+    for (size_t writer = 0; writer < kWriters; ++writer) {
+      const auto entry = std::ranges::find(entries, std::to_string(writer), &FileInfo::name);
+      EXPECT_GE(entry == entries.end() ? 0 : entry->size, before[writer]) << kDirs[dir] << "/" << writer;
+    }
+  }
+  void run_random_step(size_t writer, uint32_t seed) {
+    FileSystem& node = writer == 0 ? *theirs : *ours;
+    std::mt19937 random(seed);
+    const size_t dir = random() % kDirs.size();
+    const std::string other = fmt::format("{}/other{}", kDirs[dir], random() % 2);
+    switch (random() % 8) {
+      case 0: (void)node.mkdir(ctx, P(other), kDefaultDirMode); break;
+      case 1: (void)node.remove_all(ctx, P(other)); break;
+      case 2:
+      case 3:
+      case 4: grow_file(node, writer, dir); break;
+      default: break;
+    }
+    expect_acknowledged_sizes(node, dir);
+  }
+
+  std::optional<redis_test::RedisServer> redis_server_;
+  std::array<std::array<std::atomic<size_t>, kWriters>, kDirs.size()> acknowledged_sizes_{};
+};
+
+INSTANTIATE_TEST_SUITE_P(Logs, S3ListingUpdatesByLog, ::testing::Values("ring", "redis"),
+                         [](const auto& info) { return info.param; });
+
+// Our read lease never ends here, so with Redis, our intent may be what reveals their write.
+TEST_P(S3ListingUpdatesByLog, NeedALogWithoutOtherEntries) {
+  lease_clock = &clock;
+  ours = open_node();
+  write(*ours, "/d/f");
+  compare({"/", "/d"});
+  write(*ours, "/d/g");
+  EXPECT_EQ(compare({"/", "/d"}), 0U);
+  write(*theirs, "/d/h");
+  write(*ours, "/d/i");
+  EXPECT_EQ(compare({"/", "/d"}), 2U);
+}
+
+TEST_P(S3ListingUpdatesByLog, RandomConcurrentWritersSeeEveryAcknowledgedWrite) {
+  put("/r/a/b/keep", "x");
+  const auto updates = std::make_shared<std::atomic<int>>(0);
+  PausePoints::set_handler("listing_update.before_store", [updates] { ++*updates; });
+  for (uint32_t round = 0; round < 40 || *updates < 10; ++round) {
+    ASSERT_LT(round, 1'000U) << "too few listings were updated";
+    std::vector<std::future<void>> writers;
+    for (size_t writer = 0; writer < kWriters; ++writer) {
+      const auto seed = static_cast<uint32_t>(round * kWriters + writer);
+      writers.push_back(std::async(std::launch::async, [this, writer, seed] { run_random_step(writer, seed); }));
+    }
+    for (std::future<void>& writer : writers) writer.get();
+    for (const char* dir : {"/", "/r", "/r/a", "/r/a/b"}) {
+      const std::string expected = describe(*fs, dir);
+      ASSERT_EQ(describe(*ours, dir), expected) << dir << " in round " << round;
+      ASSERT_EQ(describe(*theirs, dir), expected) << dir << " in round " << round;
+    }
+  }
+}
+
+TEST_P(S3ListingUpdatesByLog, IncludeConcurrentChangesOfOtherNodes) {
   int number = 0;
   const auto write_new = [&](FileSystem& node) {
     return [this, &node, path = fmt::format("/d/{}", ++number)] { write(node, path); };
@@ -111,6 +211,47 @@ TEST_F(S3ListingUpdates, DoNotDelayOrOverwriteOutsideChanges) {
   ours->suspect(P("/d"));
   write(*ours, "/d/h");
   compare({"/d"});
+}
+
+// They could take over our cache directory, and must not find a listing from before their mark with a later stamp.
+TEST_F(S3ListingUpdates, DoNotPassTheMarkOfAnotherNode) {
+  write(*ours, "/d/f");
+  compare({"/d"});
+  put("/d/outside", "x");
+  theirs->suspect(P("/d"));
+  (void)describe(*ours, "/d");  // applies the mark to our view
+  write(*ours, "/d/g");
+  EXPECT_EQ(compare({"/d"}), 1U);
+  write(*ours, "/d/h");
+  EXPECT_EQ(compare({"/d"}), 0U);
+}
+
+TEST_F(S3ListingUpdates, AFailedMkdirKeepsADirectoryThatAnotherNodeHasSeen) {
+  write(*ours, "/d/f");
+  compare({"/d"});
+  const auto seen = std::make_shared<OneShotEvent>();
+  proxy.set_handler([seen](const ProxyRequest& request) {
+    if (request.method != "HEAD" && request.method != "GET") return ProxyAction();  // a listing replaces a denied HEAD
+    (void)seen->wait_until(Deadline::in_ms(20'000));
+    return ProxyAction::status(403);
+  });
+  std::future<std::string> failing = std::async(std::launch::async, [&] { return mkdir("/d/e"); });
+  const auto other = open_second_client();
+  for (const Deadline until = Deadline::in_ms(20'000); !other->stat(ctx, P("/d/e"));) ASSERT_FALSE(until.expired());
+  EXPECT_EQ(kind(other->mkdir(ctx, P("/d/e"), kDefaultDirMode)), "already_exists");
+  seen->set();
+  EXPECT_EQ(failing.get(), "permission_denied");
+  proxy.set_handler({});
+  EXPECT_EQ(stat("/d/e"), "directory");
+  compare({"/d"});
+}
+
+TEST_F(S3ListingUpdates, AColdWalkOfAFileOrMissingPathCachesNoListing) {
+  put("/a/file", "x");
+  for (const char* path : {"/a/file", "/b/none"}) {
+    EXPECT_EQ(kind(ours->tree(ctx, P(path), {})), kind(fs->tree(ctx, P(path), {}))) << path;
+    compare({path});
+  }
 }
 
 TEST_F(S3ListingUpdates, AColdTreeOrGlobIsOneRequest) {

@@ -12,10 +12,9 @@
 
 namespace ragfs::s3_test {
 
-class SharedRingSource final : public LogSource {
+class FixedLogSource final : public LogSource {
  public:
-  explicit SharedRingSource(std::shared_ptr<InvalidationLog> ring)
-      : grant_{.epoch = 1, .mode = CoordinationMode::host, .log = std::move(ring)} {}
+  explicit FixedLogSource(LogGrant grant) : grant_(std::move(grant)) {}
   Result<LogGrant> acquire(LogNeed, uint64_t, Deadline) override { return grant_; }
 
  private:
@@ -29,13 +28,15 @@ class S3TwoNodes : public S3Test {
     open();
     mount.revalidate_ms = 60'000;
     mount.has_markers = true;
-    mount.use.make_coordinator = [ring = private_ring()](CoordinatorOptions options) {
-      return std::make_shared<Coordinator>(std::make_unique<SharedRingSource>(ring), std::move(options));
+    mount.use.make_coordinator = [this, grant = make_grant()](CoordinatorOptions options) {
+      options.clock = lease_clock;
+      return std::make_shared<Coordinator>(std::make_unique<FixedLogSource>(grant), std::move(options));
     };
     ours = open_node();
     theirs = open_node();
   }
 
+  virtual LogGrant make_grant() { return {.epoch = 1, .mode = CoordinationMode::host, .log = private_ring()}; }
   virtual std::shared_ptr<CacheProvider> make_provider() = 0;
   std::unique_ptr<CachedFileSystem> open_node() {
     CoherenceConfig coherence;
@@ -63,6 +64,7 @@ class S3TwoNodes : public S3Test {
   }
 
   ManualClock clock;
+  const Clock* lease_clock = &boot_clock();  // for the next open_node()
   CachedMountConfig mount;
   std::unique_ptr<CachedFileSystem> ours;
   std::unique_ptr<CachedFileSystem> theirs;
