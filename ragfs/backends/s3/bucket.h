@@ -128,7 +128,7 @@ class Bucket {
     return std::move(put_many(call, {{std::move(key), data, std::move(options)}}).front());
   }
   // Creates the marker of the directory `key` (without the final slash) in one round trip, on a flat store. A HEAD of
-  // `key` runs at the same time, and the marker is deleted again unless it shows that there is no such file.
+  // `key` runs at the same time, and the marker is deleted again if it finds a file. After an error, it may remain.
   // Returns false if the file or the marker exists, and nullopt if the store has rejected the PUT.
   Result<std::optional<bool>> put_marker_unless_file(TrackedCall& call, const std::string& key,
                                                      std::string_view body) const;

@@ -296,9 +296,11 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
   const bool exists = response->status == 412;
   if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
   if (!exists && !response->ok()) return std::optional<bool>();
-  if (file && !*file) return std::optional(true);
+  // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
+  if (!file) return std::unexpected(file.error());
+  if (!*file) return std::optional(true);
   const Result<void> undone = check_delete(group->run(delete_request(key + "/", "")), key + "/");
-  if (!file || !undone) return std::unexpected(file ? undone.error() : file.error());
+  if (!undone) return std::unexpected(undone.error());
   return std::optional(false);
 }
 
