@@ -202,7 +202,7 @@ TEST_F(KnownTree, GlobPagesCoverAllMatchesInOrder) {
 TEST_F(KnownTree, GlobTokensAreBoundToTheirQuery) {
   const std::string token = fs_.glob(ctx_, P("/g"), "*.md", {.page_size = 2})->next_token;
   // hex(sha256("/g\0*.md\0" "0\0" "18446744073709551615")), computed independently.
-  EXPECT_EQ(token, "9b9dc3fec361cd7d90b0e8faac23333010ac84b09d200e852c7378ee903fa8e6:2");
+  EXPECT_EQ(token, "9b9dc3fec361cd7d90b0e8faac23333010ac84b09d200e852c7378ee903fa8e6:612e6d64");
   const auto with_token = [](std::string_view text) { return GlobOptions{.page_size = 2, .token = std::string(text)}; };
   EXPECT_THAT(glob("*.md", with_token(token)), ElementsAre("bad.md", "bin.md"));
   const std::string mismatch = "invalid operation: continuation token scope mismatch";
@@ -211,13 +211,13 @@ TEST_F(KnownTree, GlobTokensAreBoundToTheirQuery) {
   EXPECT_THAT(glob("*.md", {.show_hidden = true, .page_size = 2, .token = token}), ElementsAre(mismatch));
   EXPECT_THAT(glob("*.md", {.page_size = 2, .level_limit = 3, .token = token}), ElementsAre(mismatch));
   EXPECT_THAT(glob("*.md", with_token(token), "/"), ElementsAre(mismatch));
-  for (const char* bad : {"zz", "zz:", "zz:x", ":", "zz:-1", "zz:1 ", "zz:99999999999999999999"}) {
+  const std::string hash = token.substr(0, token.find(':'));
+  for (const std::string& bad : {hash, hash + ":", hash + ":zz", hash + ":2", hash + ":61 "}) {
     EXPECT_THAT(glob("*.md", with_token(bad)), ElementsAre("invalid operation: invalid continuation token")) << bad;
   }
   const GlobScope scope{"/g", "*.md", false, std::nullopt};
-  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, 5))), IsEmpty());
-  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, 6))),
-              ElementsAre("invalid operation: continuation token out of range"));
+  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, "uni.md"))), IsEmpty());
+  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, "bb-removed.md"))), ElementsAre("bin.md", "uni.md"));
   EXPECT_EQ(parse_glob_token(scope, "").error().text(), "invalid operation: empty continuation token");
   EXPECT_THAT(glob("*.md", {.page_size = 0}), ElementsAre("invalid operation: page_size must be positive"));
 }

@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
+#include <algorithm>
 #include <array>
-#include <charconv>
 #include <limits>
 
 #include "ragfs/base/encoding.h"
@@ -33,24 +33,26 @@ std::unexpected<Error> invalid_glob_request(std::string message) {
   return fail(ErrorCode::invalid_operation, std::move(message));
 }
 
-}  // namespace
-
-std::string make_glob_token(const GlobScope& scope, uint64_t offset) {
-  return fmt::format("{}:{}", scope_hash(scope), offset);
+// The order of WalkOrder::by_name: bytewise, except that '/' is the smallest byte.
+bool is_walked_before(std::string_view a, std::string_view b) {
+  const auto rank = [](char c) { return c == '/' ? -1 : int{static_cast<unsigned char>(c)}; };
+  return std::ranges::lexicographical_compare(a, b, {}, rank, rank);
 }
 
-Result<uint64_t> parse_glob_token(const GlobScope& scope, std::string_view token) {
+}  // namespace
+
+std::string make_glob_token(const GlobScope& scope, std::string_view last_rel_path) {
+  return fmt::format("{}:{}", scope_hash(scope), to_hex(last_rel_path));
+}
+
+Result<std::string> parse_glob_token(const GlobScope& scope, std::string_view token) {
   if (token.empty()) return invalid_glob_request("empty continuation token");
   const size_t colon = token.find(':');
   if (colon == std::string_view::npos) return invalid_glob_request("invalid continuation token");
-  const std::string_view number = token.substr(colon + 1);
-  uint64_t offset = 0;
-  const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), offset);
-  if (error != std::errc() || end != number.data() + number.size()) {
-    return invalid_glob_request("invalid continuation token");
-  }
   if (token.substr(0, colon) != scope_hash(scope)) return invalid_glob_request("continuation token scope mismatch");
-  return offset;
+  std::string last_rel_path = from_hex(token.substr(colon + 1)).value_or("");
+  if (last_rel_path.empty()) return invalid_glob_request("invalid continuation token");
+  return last_rel_path;
 }
 
 Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view pattern, const GlobOptions& options,
@@ -59,11 +61,11 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   if (!compiled) return std::unexpected(compiled.error());
   if (options.page_size == 0) return invalid_glob_request("page_size must be positive");
   const GlobScope scope{root.text(), pattern, options.show_hidden, options.level_limit};
-  uint64_t offset = 0;
+  std::string last_rel_path;  // of the last entry of the latest full page
   if (!options.token.empty()) {
-    const Result<uint64_t> parsed = parse_glob_token(scope, options.token);
+    Result<std::string> parsed = parse_glob_token(scope, options.token);
     if (!parsed) return std::unexpected(parsed.error());
-    offset = *parsed;
+    last_rel_path = *std::move(parsed);
   }
   WalkRules rules;
   rules.order = WalkOrder::by_name;
@@ -71,25 +73,24 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   rules.on_unreadable = options.on_unreadable;
   rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
   GlobPage page;
-  uint64_t matches = 0;
+  uint64_t count = 0;
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
     // As in tree(), `show_hidden` applies only to files. Hidden directories are always searched and can match.
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
     if (!compiled->match(item.rel_path).matches) return true;
-    const uint64_t index = matches++;
-    if (index < offset) return true;  // on an earlier page
-    if (index - offset == options.page_size) {
+    if (count == 0 && !is_walked_before(last_rel_path, item.rel_path)) return true;  // on an earlier page
+    if (count == options.page_size) {
       // Only a match beyond the full page shows that there is another page.
-      page.next_token = make_glob_token(scope, index);
+      page.next_token = make_glob_token(scope, last_rel_path);
       return false;
     }
+    if (++count == options.page_size) last_rel_path = item.rel_path;
     GlobEntry entry{std::string(item.path.text()), std::string(item.rel_path), item.info->name, item.info->is_dir()};
     if (options.on_entry) return options.on_entry(std::move(entry));
     page.entries.push_back(std::move(entry));
     return true;
   });
   if (!walked) return std::unexpected(walked.error());
-  if (offset > matches) return invalid_glob_request("continuation token out of range");
   return page;
 }
 

@@ -1,8 +1,8 @@
 // Paginated glob on top of a DirectorySource. See glob_pattern.h for the pattern syntax.
 //
-// Entries are ordered by the components of rel_path. A continuation token is "<SHA-256 of the query, in hex>:<offset>",
-// where the offset is the number of entries already returned. Tokens therefore stay valid across restarts. A page
-// repeats or skips entries only if files were created or removed since the previous page.
+// Entries are ordered by the components of rel_path. A continuation token is "<SHA-256 of the query>:<rel_path of the
+// page's last entry>", both in hex. Tokens therefore stay valid across restarts, and an entry that exists during all
+// calls appears exactly once.
 // Thread safety: no shared state.
 #pragma once
 
@@ -16,8 +16,8 @@
 namespace ragfs {
 
 // Implements FileSystem::glob(). Does not list directories that cannot contain a match.
-// Errors: invalid_operation (`empty glob pattern`, `invalid glob pattern: ...`, `page_size must be positive`,
-// `continuation token out of range`), those of parse_glob_token(), and those of walk().
+// Errors: invalid_operation (`empty glob pattern`, `invalid glob pattern: ...`, `page_size must be positive`),
+// those of parse_glob_token(), and those of walk().
 Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view pattern, const GlobOptions& options,
                            const DirectorySource& source);
 
@@ -29,11 +29,11 @@ struct GlobScope {
   std::optional<uint64_t> level_limit;
 };
 
-std::string make_glob_token(const GlobScope& scope, uint64_t offset);
+std::string make_glob_token(const GlobScope& scope, std::string_view last_rel_path);
 
-// Returns the token's offset.
+// Returns the rel_path of the previous page's last entry.
 // Errors: invalid_operation (`empty continuation token`, `invalid continuation token`, `continuation token scope
 // mismatch`).
-Result<uint64_t> parse_glob_token(const GlobScope& scope, std::string_view token);
+Result<std::string> parse_glob_token(const GlobScope& scope, std::string_view token);
 
 }  // namespace ragfs

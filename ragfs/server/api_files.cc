@@ -252,9 +252,9 @@ HttpResponse remove(Services& services, Call& call) {
 // A continuation token names the last entry of a page, so changes to the directory do not shift the later pages.
 std::string listing_token(const FileInfo& last) { return to_hex((last.is_dir() ? "d" : "f") + last.name); }
 
-// Returns the part of a sorted listing that follows `token`, which may be null.
+// Returns the part of a sorted listing that follows `token`. A null or empty token selects all of it.
 Result<std::span<const FileInfo>> entries_after(std::span<const FileInfo> entries, const std::string* token) {
-  if (token == nullptr) return entries;
+  if (token == nullptr || token->empty()) return entries;
   const std::string last = from_hex(*token).value_or("");
   if (!last.starts_with('d') && !last.starts_with('f')) {
     return fail(ErrorCode::invalid_argument, "continuation_token must be the next_token of the previous page");

@@ -39,10 +39,11 @@ void check_ancestors(const GlobPattern& pattern, std::string_view path) {
 // A token round-trips within its own query and is rejected by any other query.
 void check_token(std::string_view pattern, std::string_view token) {
   const ragfs::GlobScope scope{.path = "/d", .pattern = pattern};
-  const auto offset = ragfs::parse_glob_token(scope, token);
-  if (offset) require(ragfs::parse_glob_token(scope, ragfs::make_glob_token(scope, *offset)) == *offset);
+  const auto last = ragfs::parse_glob_token(scope, token);
+  if (last) require(ragfs::parse_glob_token(scope, ragfs::make_glob_token(scope, *last)) == *last);
+  if (!token.empty()) require(ragfs::parse_glob_token(scope, ragfs::make_glob_token(scope, token)) == token);
   const ragfs::GlobScope other{.path = "/e", .pattern = pattern};
-  require(!ragfs::parse_glob_token(other, ragfs::make_glob_token(scope, token.size())));
+  require(!ragfs::parse_glob_token(other, ragfs::make_glob_token(scope, token)));
 }
 
 }  // namespace

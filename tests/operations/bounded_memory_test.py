@@ -256,9 +256,28 @@ def test_pages_of_a_listing_survive_changes():
         assert list(complete) == ["files"]
         names, token = [], ""
         while token is not None:
-            page = server.json("GET", f"{target}&page_size=2" + (token and f"&continuation_token={token}"))[1]
+            page = server.json("GET", f"{target}&page_size=2&continuation_token={token}")[1]
             names.append([info["name"] for info in page["files"]])
             token = page["next_token"]
             assert server.request("DELETE", f"/api/v1/files?path=/local/{names[-1][-1]}")[0] == 200
         assert names == [["Y", "z"], ["a", "B"], ["b", "c"]]
         assert server.json("GET", target + "&continuation_token=zz")[0] == 400
+
+
+def test_pages_of_a_glob_survive_changes():
+    lasting = ["a/x", "a/y", "a-b", "a.md", "b", "c", "z", "\u00e9"]  # in walk order, although '-' and '.' precede '/'
+    with Server() as server:
+        make_tree(server.data, {"a": None, **dict.fromkeys(lasting, b"")})
+        for page_size, change in ((1, "PUT"), (3, "PUT"), (1, "DELETE")):
+            target = f"/api/v1/glob?path=/local&pattern=**/*&page_size={page_size}&continuation_token="
+            names, token = [], ""
+            while token is not None and len(names) < 100:
+                page = server.json("GET", target + token)[1]
+                names += [entry["rel_path"] for entry in page["entries"]]
+                token = page["next_token"]
+                if change == "PUT":  # before the position of the token
+                    assert server.request("PUT", f"/api/v1/files?path=/local/0-{99 - len(names)}", b"")[0] == 200
+                elif token and names[-1] != "a":  # the entry that the token names
+                    assert server.request("DELETE", f"/api/v1/files?path=/local/{names[-1]}")[0] == 200
+            assert [name for name in names if not name.startswith("0-")] == ["a", *lasting]
+            assert len(names) == len(set(names))
