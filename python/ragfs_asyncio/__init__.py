@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Concatenate, ParamSpec, TypeVar
@@ -20,16 +21,23 @@ __all__ = ["AsyncClient"]
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
+# These run even if they are cancelled while queued, because the lease would otherwise be renewed forever.
+_NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
+
 
 async def _call(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
     result = await try_inline(client, name, args, kwargs)
     if result is not None:
         return result
     call = functools.partial(contextvars.copy_context().run, getattr(client, name), *args, **kwargs)
-    work = asyncio.get_running_loop().run_in_executor(None, call)
+    claim = threading.Lock()  # taken by whichever comes first: the thread or the cancellation
+    work = asyncio.get_running_loop().run_in_executor(None, lambda: call() if claim.acquire(blocking=False) else None)
     try:
         await asyncio.wait([work])
     except asyncio.CancelledError:
+        if name not in _NEVER_DROPPED and claim.acquire(blocking=False):
+            work.cancel()
+            raise
         # The thread cannot be stopped. Without this wait, the caller could release a lock before its write has ended.
         while not work.done():
             with contextlib.suppress(asyncio.CancelledError):

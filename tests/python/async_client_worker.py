@@ -7,6 +7,7 @@ import os
 import sys
 import threading
 import traceback
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import oracle
@@ -198,17 +199,36 @@ async def locks(client: AsyncClient) -> None:
         await asyncio.sleep(0.01)
     assert not await client.pathlock_is_locked({}, FILE), "the cancelled waiter kept its lease"
 
-    # A cancelled write ends before its caller continues.
-    release = threading.Event()
-    executor.submit(release.wait)
-    write = asyncio.create_task(client.write(FILE, b"late"))
+    await cancellation(client)
+
+
+async def cancellation(client: AsyncClient) -> None:
+    """A running write ends before its caller continues. Queued writes are dropped, but a queued release is not."""
+    started, resume = threading.Event(), threading.Event()
+
+    def paused_write(*args):
+        started.set()
+        resume.wait()
+        return client.sync.write(*args)
+
+    executor = use_executor()
+    lease = await client.pathlock_acquire_exact({}, "/local/a/locked")
+    running = asyncio.create_task(AsyncClient(types.SimpleNamespace(write=paused_write)).write(FILE, b"late"))
+    queued = [asyncio.create_task(client.write(f"/local/a/queued{i}", b"x")) for i in range(3)]
+    release = asyncio.create_task(client.pathlock_release({}, lease))
+    while executor.calls < 5 or not started.is_set():
+        await asyncio.sleep(0.01)
     for _ in range(10):
+        for task in (running, *queued, release):
+            task.cancel()
         await asyncio.sleep(0)
-        write.cancel()
-    assert not write.done()
-    release.set()
-    await asyncio.wait([write])
-    assert write.cancelled() and client.sync.read(FILE) == b"late"
+    dropped, ended_early = [task.cancelled() for task in queued], running.done()
+    resume.set()
+    await asyncio.wait([running, *queued, release])
+    assert all(dropped) and not ended_early
+    assert running.cancelled() and client.sync.read(FILE) == b"late"
+    assert not await client.pathlock_is_locked({}, "/local/a/locked")
+    assert not [name for name in os.listdir(f"{ROOT}/a") if name.startswith("queued")]
 
 
 async def sampling(client: AsyncClient) -> None:
