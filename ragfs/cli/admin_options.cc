@@ -22,6 +22,9 @@ struct AdminArguments {
   StatsOptions stats;
 };
 
+// An unset shell variable must not select the whole tree.
+std::string check_path_given(const std::string& path) { return path.empty() ? "must not be empty" : ""; }
+
 void add_cache_maintenance_commands(CLI::App& cache, Session& session, const AddSubcommand& add) {
   const auto values = std::make_shared<AdminArguments>();
   add(cache, "new-epoch", "invalidate all cached objects, in all processes of the tree",
@@ -31,12 +34,12 @@ void add_cache_maintenance_commands(CLI::App& cache, Session& session, const Add
                      "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
                      "exit code 1: some objects differed and have been invalidated",
                      [&session, values] { return run_cache_verify(session, values->path); });
-  verify->add_option("PATH", values->path, "file or subtree to verify (default: /)");
+  verify->add_option("PATH", values->path, "file or subtree to verify (default: /)")->check(check_path_given, "");
   auto* top = add(cache, "top", "show the most frequently read paths",
                   "examples:\n  ragfs -c ragfs.yaml cache top\n  ragfs -c ragfs.yaml cache top /local/acct -n 50\n"
                   "Counts are estimated by sampling. Reads from the last run that shut down cleanly count less.",
                   [&session, values] { return run_cache_top(session, values->path, values->limit); });
-  top->add_option("PATH", values->path, "restrict to this subtree (default: /)");
+  top->add_option("PATH", values->path, "restrict to this subtree (default: /)")->check(check_path_given, "");
   top->add_option("-n,--number", values->limit, "maximum number of paths")
       ->check(CLI::Range(int64_t{1}, Admin::kMaxHotKeys));
   auto* warm = add(cache, "warm", "load a subtree, or the most frequently read paths, into the cache",
@@ -44,7 +47,8 @@ void add_cache_maintenance_commands(CLI::App& cache, Session& session, const Add
                    "Files that are too large for the cache or excluded from it are skipped. If the subtree is larger\n"
                    "than the cache, only a part of it stays cached.",
                    [&session, values] { return run_cache_warm(session, values->subtree); });
-  warm->add_option("PATH", values->subtree, "file or subtree to load (default: the paths of `cache top`)");
+  warm->add_option("PATH", values->subtree, "file or subtree to load (default: the paths of `cache top`)")
+      ->check(check_path_given, "");
   auto* purge = add(cache, "purge", "erase the cached data of one account",
                     "examples:\n"
                     "  ragfs -c ragfs.yaml cache purge --account acct1\n"
@@ -71,7 +75,9 @@ void add_cache_commands(CLI::App& app, Session& session, const AddSubcommand& ad
   auto* invalidate =
       add(cache, "invalidate", "invalidate a file or subtree", "examples:\n  ragfs --root . cache invalidate /docs",
           [&session, values] { return run_cache_invalidate(session, values->path); });
-  invalidate->add_option("PATH", values->path, "file or directory to invalidate")->required();
+  invalidate->add_option("PATH", values->path, "file or directory to invalidate")
+      ->required()
+      ->check(check_path_given, "");
   add_cache_maintenance_commands(cache, session, add);
 }
 

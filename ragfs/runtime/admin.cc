@@ -135,8 +135,12 @@ Result<WarmReport> load_selected(const AdminCall& call) {
 Result<Json> admin_warm(const AdminCall& call) {
   const auto report = load_selected(call);
   if (!report) return std::unexpected(report.error());
-  // warm_cache() also succeeds while the cache is bypassed, although it then stores nothing.
-  if (const CacheReport cache = call.instance.cache_report(); cache.availability != "active" || cache.state == "open") {
+  // Warming also succeeds while the cache is off or bypassed, although it then stores nothing.
+  const CacheReport cache = call.instance.cache_report();
+  if (cache.configured && !cache.on) {
+    return fail_client_safe(ErrorCode::unavailable, "the cache is turned off; run `ragfs cache on` first");
+  }
+  if (cache.availability != "active" || cache.state == "open") {
     return fail_client_safe(ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
   }
   return Json{{"keys", report->keys},       {"cached", report->cached},       {"read", report->read},
