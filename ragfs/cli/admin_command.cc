@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::cli {
@@ -67,6 +68,7 @@ ExitCode run_on_targets(Session& session, const AdminCommand& command, const std
   bool applied = false;
   std::vector<Error> inapplicable;
   for (const AdminTarget& target : targets) {
+    if (stop_requested()) break;
     Result<Json> result = call_target(command, target, arguments, session.context().deadline);
     if (!result && (target.lacks_cache || result.error().code == ErrorCode::not_found)) {
       inapplicable.push_back(target.labelled(result.error()));
@@ -89,6 +91,7 @@ ExitCode run_on_targets(Session& session, const AdminCommand& command, const std
 }
 
 ExitCode run_offline(Session& session, const AdminCommand& command, const TargetFinder& finder, const Json& arguments) {
+  const StopSignals signals;  // a cache disk that is not closed loses its entries
   const Result<const Admin*> admin = session.admin();
   if (!admin) return session.console().report(command.name, admin.error());
   const CacheReport cache = (*admin)->instance().cache_report();

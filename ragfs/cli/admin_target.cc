@@ -10,6 +10,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/cli/server_client.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/runtime/control_wire.h"
 #include "ragfs/runtime/factories.h"
@@ -61,6 +62,7 @@ Result<Json> call_process(const RunningProcess& process, std::string_view operat
   const Result<OwnedFd> fd = send_request(process, operation, arguments, deadline);
   if (!fd) return std::unexpected(fd.error());
   while (!wait_for_socket(fd->get(), POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kRespondTimeoutMs)))) {
+    if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the operation did not finish within --timeout");
     if (auto status = request_status(process, Deadline::never()); !status) return status;
   }
@@ -130,6 +132,7 @@ AdminTarget target_in_this_process(const Admin& admin) {
   return {.call = [&admin](std::string_view operation, const Json& arguments, Deadline deadline) {
     Context ctx;
     ctx.deadline = deadline;
+    ctx.cancelled = &stop_flag();
     return admin.call(operation, arguments, ctx);
   }};
 }

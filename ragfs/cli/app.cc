@@ -14,6 +14,7 @@
 #include "ragfs/build_config.h"
 #include "ragfs/cli/admin_options.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/storage_options.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/cli/url.h"
@@ -477,7 +478,9 @@ int run_program(int argc, char** argv) {
   } catch (const std::exception& e) {
     code = console.report("start", ErrorCode::internal, e.what());
   }
-  return static_cast<int>(console.finish(code));
+  code = console.finish(code);
+  die_if_stop_requested();
+  return static_cast<int>(code);
 }
 
 }  // namespace ragfs::cli

@@ -27,6 +27,7 @@ Result<void> ChunkReader::check_version() {
 
 Result<Bytes> ChunkReader::next() {
   if (remaining_bytes_ == 0) return Bytes();
+  if (context_.should_stop()) return fail(ErrorCode::timeout, std::string(path_.text()));
   if (whole_) {
     const uint64_t size = std::exchange(remaining_bytes_, 0);
     return fs_.read(context_, path_, offset_, size == UINT64_MAX ? 0 : size);

@@ -6,6 +6,7 @@
 #include "ragfs/cli/admin_command.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/progress.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -112,6 +113,7 @@ Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline d
   while (true) {
     Result<Json> step = target.call("cache/warm", arguments, deadline);
     if (!step) return step;
+    if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
     for (const auto& [name, value] : step->items()) {
       if (value.is_number()) sums[name] = sums.value(name, uint64_t{0}) + value.get<uint64_t>();
     }
@@ -122,6 +124,7 @@ Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline d
 }
 
 Result<Json> warm_subtree_of(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
+  const StopSignals signals;  // so that the progress line is erased
   Progress loading(console, "loading", 0);
   if (loading.enabled()) {  // the bar needs the total; the second pass finds the listings in the cache
     Progress listing(console, "listing", 0);

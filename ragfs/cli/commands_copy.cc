@@ -9,6 +9,7 @@
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/cli/tree_copy.h"
 #include "ragfs/runtime/factories.h"
@@ -142,6 +143,7 @@ template <typename Resolve, typename Body>
 ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
                         const std::string& raw_to, const Resolve& resolve, const Body& body) {
   return with_path(session, command, raw_from, [&](Instance& instance, const Context& context, PathView from) {
+    const StopSignals signals;
     const auto to = Path::parse(raw_to);
     if (!to) return session.console().report(command, to.error());
     const auto target = resolve(instance, context, from, *to);
@@ -190,7 +192,7 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
           json["bytes"] = counts.bytes;
           json["failed"] = counts.failed;
           session.console().print_json(std::move(json));
-        } else if (counts.failed > 0 && counts.files + counts.directories > 0) {
+        } else if ((counts.failed > 0 || counts.stopped) && counts.files + counts.directories > 0) {
           const std::string state = counts.stopped ? "stopped early"
                                                    : format_quantity(counts.failed, "entry", "entries") +
                                                          " not copied; all others were copied";

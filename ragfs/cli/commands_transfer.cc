@@ -14,6 +14,7 @@
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/host_directory.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/cli/tree_copy.h"
 #include "ragfs/cli/url.h"
@@ -278,7 +279,9 @@ ExitCode print_transfer(Console& console, std::string_view command, const std::s
   if (counts.ignored > 0) text += fmt::format(", {} ignored", format_count(counts.ignored));
   if (counts.failed > 0) text += fmt::format(", {} failed", format_count(counts.failed));
   console.line(text);
-  if (counts.failed > 0) {
+  if (counts.stopped && stop_requested()) {
+    console.warn(command, "interrupted; repeat the command to copy the rest");
+  } else if (counts.failed > 0) {
     console.warn(command, fmt::format("{}; fix the cause and repeat the command to copy the rest",
                                       counts.stopped ? "stopped early" : "the copy is incomplete"));
   }
@@ -289,6 +292,7 @@ ExitCode print_transfer(Console& console, std::string_view command, const std::s
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
+    const StopSignals signals;
     const Context context = transfer_context(base);
     const auto host = open_host_directory(session, instance.config(), to, options.directory, /*is_target=*/false);
     if (!host) return session.console().report("import", host.error());
@@ -317,6 +321,7 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
     }
   }
   return with_path(session, "export", options.path, [&](Instance& instance, const Context& base, PathView from) {
+    const StopSignals signals;
     const Context context = transfer_context(base);
     const Result<FileInfo> info = instance.fs().stat(context, from);
     if (!info) return report_path_error(session, "export", from, info.error());
@@ -330,7 +335,7 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
     Exporter exporter(instance, context, **host);
     CopyCounts counts = copy_tree(session, context, exporter, {Path(from), Path(), *info, *info},
                                   {"export", "exporting", options.jobs.value_or(kDefaultCopyJobs)});
-    if (const Result<void> flushed = (*host)->flush(); !flushed) {
+    if (const Result<void> flushed = stop_requested() ? Result<void>() : (*host)->flush(); !flushed) {
       ++counts.failed;
       counts.code = first_failure(counts.code, session.console().report("export", flushed.error()));
     }

@@ -11,6 +11,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/fs/data_source.h"
 
@@ -154,6 +155,7 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
     if (const Result<void> loaded = input.load(options, session.in_shell(), may_stream); !loaded) {
       return console.report("write", loaded.error());
     }
+    const StopSignals signals;  // only now, because the wait for standard input leaves nothing to clean up
     const Context context = session.context();  // the timeout excludes the wait for standard input
     const auto result = write_with_options(instance.fs(), context, path, input, options);
     if (!result) return report_path_error(session, "write", path, result.error());

@@ -10,6 +10,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/fs/utf8.h"
 
@@ -123,6 +124,8 @@ ExitCode Console::report(std::string_view command, const Error& error) {
 
 ExitCode Console::report(std::string_view command, const Error& error, std::string_view hint) {
   const ExitCode code = exit_code_of(error.code);
+  // To the interrupted code, a signal looks like a timeout.
+  if (stop_requested() && (error.code == ErrorCode::timeout || error.code == ErrorCode::would_block)) return code;
   if (json_) {
     Json json = {{"command", command}, {"kind", kind_name(error.code)}};
     add_name(json, "message", error.message);

@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/config/loader.h"
 
@@ -112,6 +113,7 @@ Context Session::context() const {
   Context context;
   if (options_.timeout_s > 0) context.deadline = Deadline::in_ms(std::llround(options_.timeout_s * 1000));
   context.bypass_cache = options_.bypass_cache;
+  context.cancelled = &stop_flag();
   return context;
 }
 

@@ -8,6 +8,7 @@
 
 #include "ragfs/cli/app.h"
 #include "ragfs/cli/commands.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/runtime/control_socket.h"
 
 namespace ragfs::cli {
@@ -103,7 +104,7 @@ ExitCode run_shell(Session& session) {
     const ExitCode result = console.finish(first == "help" ? run_line(session, {"--help"}) : run_line(session, *words));
     // A script fails if any of its commands failed. At a prompt the user has seen the error.
     code = prompt ? result : first_failure(code, result);
-    if (console.out_closed()) break;
+    if (console.out_closed() || stop_requested()) break;
   }
   if (prompt) console.err("\n");
   return code;

@@ -12,6 +12,7 @@
 #include "ragfs/base/thread.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/progress.h"
+#include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -107,6 +108,7 @@ class TreeCopy {
 
   // Walks the source a second time, ahead of the copy, to find the total for the progress bar.
   void count_files(const Path& root) {
+    const InterruptScope waits(stop_check());
     std::vector<Path> dirs = {root};
     while (!dirs.empty()) {
       const Path dir = std::move(dirs.back());
@@ -125,6 +127,7 @@ class TreeCopy {
   }
 
   void work() {
+    const InterruptScope waits(stop_check());
     while (const std::optional<Task> task = take_task()) {
       TaskResult result;
       try {
@@ -185,6 +188,10 @@ class TreeCopy {
     counts_.directories += result.counts.directories;
     counts_.skipped += result.counts.skipped;
     for (Notice& notice : result.notices) {
+      if (!notice.is_warning && stop_requested()) {  // the entry was interrupted and has not failed
+        counts_.stopped = true;
+        continue;
+      }
       ++(notice.is_warning ? counts_.ignored : counts_.failed);
       if (!notice.is_warning && concerns_all_files(notice.error) && std::exchange(counts_.stopped, true)) continue;
       notices_.push_back(std::move(notice));

@@ -11,6 +11,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
@@ -149,11 +150,12 @@ int TempFile::rename_to(const char* name, bool exclusive) {
 }
 
 int copy_bytes(PosixFiles& files, int from, int to, uint64_t size) {
-  constexpr size_t kChunkBytes = 1UL << 30;
+  constexpr size_t kChunkBytes = size_t{64} << 20;
   constexpr size_t kBufferBytes = size_t{256} << 10;
   off_t offset = 0;
   std::string buffer;  // allocated only if copy_file_range does not support these files
   while (static_cast<uint64_t>(offset) < size) {
+    if (offset > 0 && is_interrupted()) return -ETIMEDOUT;
     const uint64_t remaining = size - static_cast<uint64_t>(offset);
     if (buffer.empty()) {
       const ssize_t copied = files.copy_file_range(from, &offset, to, std::min<uint64_t>(remaining, kChunkBytes));

@@ -135,7 +135,7 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     }
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
-  (void)group.run({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
+  group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
   if (!etags) return std::unexpected(etags.error());
   return response;
 }

@@ -223,7 +223,7 @@ Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) 
 }
 
 RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
-    : endpoint_(&endpoint), deadline_(ctx.deadline), session_(std::move(session)) {}
+    : endpoint_(&endpoint), deadline_(ctx.deadline), cancelled_(ctx.cancelled), session_(std::move(session)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
 
@@ -469,6 +469,18 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
   if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
   return result;
+}
+
+void RequestGroup::run_cleanup(S3Request request) {
+  constexpr int64_t kCancelledCleanupMs = 3'000;
+  std::optional<InterruptScope> uninterrupted;
+  if (cancelled_ != nullptr && cancelled_->load()) {
+    session_->cancel_all();  // abandoned transfers would occupy every connection
+    in_flight_ = 0;
+    deadline_ = Deadline::earlier(deadline_, Deadline::in_ms(kCancelledCleanupMs));
+    uninterrupted.emplace([] { return false; });
+  }
+  (void)run(std::move(request));
 }
 
 Result<void> run_requests(RequestGroup& group, size_t count, const std::function<S3Request(size_t)>& make_request,

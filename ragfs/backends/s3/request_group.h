@@ -104,6 +104,9 @@ class RequestGroup {
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
   Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
+  // Runs the group's last request, which undoes its work, and ignores the result. If the call has been cancelled, the
+  // request gets 3 s regardless of interrupts. Every other request must have been waited for.
+  void run_cleanup(S3Request request);
 
  private:
   struct PendingRequest;
@@ -125,6 +128,7 @@ class RequestGroup {
   Endpoint* endpoint_;
   ResultFlags* flags_ = nullptr;  // null if the requests only read
   Deadline deadline_;
+  const std::atomic<bool>* cancelled_;  // Context::cancelled
   HttpSessionPool::Lease session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;
