@@ -21,6 +21,7 @@ from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
 from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
 from paired import in_parallel, measure, print_table  # noqa: E402
 
+# paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
 RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "inline": ("upstream", "inline"),
           "vs_redis": ("redis", "ours"), "default": ("upstream_default", "ours_default"),
@@ -35,7 +36,7 @@ def progress(text: str) -> None:
 
 
 def cold_rounds(backend: str, options) -> int:
-    """Each needs its own tree."""
+    """The maximum number of rounds of a cold row. Each round needs a tree that the servers have not read yet."""
     return (30 if backend == "local" else 7) * (1 if options.quick else 4)
 
 
@@ -47,7 +48,7 @@ def tree_names(backend: str, rows: list[Row], options) -> list[str]:
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
-    """The servers with default settings get less time, because no target depends on them."""
+    """Times one row on the servers of `group`. Those with default settings get less time: no target depends on them."""
     defaults = any(VARIANTS[name].defaults for name in group)
     in_parallel(row.prepare, group.values())
     if defaults:
@@ -71,7 +72,8 @@ def count_rounds(samples: dict) -> int:
 
 
 def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
-    groups = {}
+    """Returns the row's JSON result. The servers with default settings are measured as a separate group."""
+    groups = {}  # by the name of the group's column in "rounds"
     for name, server in servers.by_name.items():
         groups.setdefault("default_rounds" if VARIANTS[name].defaults else "rounds", {})[name] = server
     # With lock files on S3, a write is very slow but uses little CPU time, so the other group runs meanwhile.
@@ -153,7 +155,7 @@ def print_backend(backend: str, results: dict) -> None:
 
 
 def summarize(results: dict) -> dict:
-    """Each value covers the rows that were run. It is None if there is no such row."""
+    """Reduces the rows to the values of TARGETS and a few others. A value is None if none of its rows was run."""
 
     def rows(backend: str = "", kind: str = "", name: str = "") -> list[dict]:
         return [row for its_backend, table in results.items() for its_name, row in table.items()

@@ -1,4 +1,9 @@
-"""Times the same work on several servers in shuffled rounds, and compares the times of each round."""
+"""Times the same work on several servers in shuffled rounds, and compares the times of each round.
+
+A row is one kind of request, such as `ls`. In each round, every server runs that request once: this is its turn. Two
+servers are compared by the median of their ratios within a round, so a change of the machine's speed affects both.
+The control is the ratio of two identical servers. Its distance from 1 is the error of the measurement.
+"""
 
 import math
 import random
@@ -9,7 +14,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-PRECISION = 0.015  # a row ends early at this standard error of its control, which keeps all 26 rows within 5 %
+PRECISION = 0.015  # a row ends early at this standard error of its control; the goal is an error below 5 % in all rows
 PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
 
 
@@ -32,8 +37,9 @@ class Samples:
         return statistics.quantiles(ratios, method="inclusive") if len(ratios) > 1 else ratios * 3
 
     def requests_per_call(self, warm: bool) -> dict[str, float]:
-        """A request caused by expiry looks like any other, but an immediate repetition does not need it.
+        """The mean number of S3 requests per call: for "data", the "epoch" record, "lock" files and "expiry".
 
+        A request that renews an expired cache entry looks like any other, but an immediate repetition does not need it.
         In a warm row, "data" is therefore the count of the cheapest call, and "expiry" is the mean excess over that.
         """
         mean = {kind: statistics.fmean(call[kind] for call in self.requests) for kind in ("data", "epoch", "lock")}
@@ -56,6 +62,7 @@ def is_precise(first: Samples, second: Samples) -> bool:
     if len(logs) < PRECISE_ROUNDS:
         return False
     low, _, high = statistics.quantiles(logs)
+    # For a normal distribution, the median's standard error is 1.25 sigma / sqrt(n), and sigma is the range / 1.35.
     return 0.93 * (high - low) / math.sqrt(len(logs)) <= PRECISION
 
 
@@ -76,8 +83,8 @@ def measure(call: Callable[[str, int], object], requests: dict[str, list], *, wa
             seconds: float, control: tuple[str, str]) -> dict[str, Samples]:
     """Runs `call(server, round)` for each server. `requests` has the growing log of each server's S3 requests.
 
-    Makes from rounds.start to rounds.stop rounds. It ends after `seconds`, or when the ratio of the two identical
-    servers in `control` is known precisely. The value of that ratio does not affect the end.
+    Makes at least rounds.start and at most rounds.stop rounds. In between, it ends after `seconds`, or when the ratio
+    of the two servers in `control` is known precisely. The value of that ratio does not affect the end.
     """
     samples = {name: Samples() for name in requests}
     deadline = time.monotonic() + seconds

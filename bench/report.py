@@ -10,7 +10,7 @@ from report_tables import number
 
 ROOT = Path(__file__).resolve().parents[1]
 RESULTS, PAGE, CHART = ROOT / "bench/results.json", ROOT / "bench/RESULTS.md", ROOT / "docs/img/openviking.png"
-# The series of the chart, by the name of their ratio.
+# The label, colour and marker of each series of the chart, by the name of its ratio in bench_openviking.py.
 SERIES = {"default": ("default settings", "#1f6fb4", "o"), "speedup": ("locks in memory, no sync", "#d9730d", "s"),
           "inline": ("the same, with inline hits", "#2e8b57", "^")}
 
@@ -53,6 +53,7 @@ def page(run: dict) -> str:
 
 
 def draw_panel(axes, rows: dict, limits: tuple[float, float]) -> None:
+    """Draws one backend: for each request and series, a marker at the median and a line between the quartiles."""
     shown = [ratio for ratio in SERIES if any(ratio in row["ratios"] for row in rows.values())]
     for position, name in enumerate(REQUESTS):
         if position % 2 == 0:

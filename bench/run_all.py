@@ -21,6 +21,7 @@ def git(*arguments: str) -> str:
 
 
 def commit() -> str:
+    """The measured commit, with "-modified" if a tracked file other than the generated results has changed."""
     outputs = [f":!{path.relative_to(report.ROOT)}" for path in (report.RESULTS, report.PAGE, report.CHART)]
     is_modified = git("status", "--porcelain", "--untracked-files=no", "--", ".", *outputs)
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("-modified" if is_modified else "")
@@ -36,7 +37,7 @@ def machine() -> dict:
 
 
 def measure(name: str, mode: str) -> dict:
-    """The entry has the benchmark's "result", or else an "error"."""
+    """Runs one benchmark and returns its entry of results.json: its last line of output as "result", or an "error"."""
     entry = {"mode": mode, "commit": commit(), "date": datetime.date.today().isoformat()}
     command = [report.ROOT / "bench/run", name, *(["--quick"] if mode == "quick" else [])]
     last_line = ""

@@ -26,6 +26,7 @@ _NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
 
 
 async def _call(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Runs the method `name` on the event loop if it is a memory hit, and otherwise in the default executor."""
     result = await try_inline(client, name, args, kwargs)
     if result is not None:
         return result
@@ -48,6 +49,8 @@ async def _call(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kw
 
 
 async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Runs a method that acquires a path lock. If the task is cancelled, a lock that is granted later is released."""
+
     def release(abandoned: Future[Any]) -> None:
         if not abandoned.cancelled() and abandoned.exception() is None:
             client.pathlock_release(None, abandoned.result())
@@ -58,7 +61,7 @@ async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...],
     try:
         return await asyncio.wrap_future(work)
     except asyncio.CancelledError:
-        executor.submit(release, work)  # the lease would be renewed forever
+        executor.submit(release, work)  # runs after `work`; otherwise the lease would be renewed forever
         raise
     finally:
         executor.shutdown(wait=False)
@@ -67,6 +70,7 @@ async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...],
 def _method(method: Callable[Concatenate[RAGFSBindingClient, _P], _R],
             runner: Callable[..., Coroutine[Any, Any, Any]] = _call,
             ) -> Callable[Concatenate["AsyncClient", _P], Coroutine[Any, Any, _R]]:
+    """Turns a method of RAGFSBindingClient into a coroutine method of AsyncClient, which `runner` executes."""
     name = method.__name__
 
     async def call(self: "AsyncClient", /, *args: _P.args, **kwargs: _P.kwargs) -> Any:

@@ -10,8 +10,8 @@ from typing import Any
 
 from ragfs_python import RAGFSBindingClient
 
-# The non-blocking variant of each method. It returns None unless this process's memory has the result, or shows that
-# the path does not exist.
+# The non-blocking variant of each method. It answers from this process's memory: it returns the result, or raises if
+# the path is known not to exist. Otherwise it returns None.
 _ATTEMPTS = {"read": "_try_read", "cat": "_try_read", "stat": "_try_stat", "ls": "_try_ls",
              "tree_directory": "_try_tree_directory"}
 _BUDGET = 64  # small hits between two pauses
@@ -22,9 +22,12 @@ _UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}
 class _Pacer:
     """Makes the tasks of one event loop pause after a number of hits.
 
-    The pause is a round trip to another thread. asyncio.sleep(0) would let other tasks run, but would release the GIL
-    only for a moment. A waiting thread that wakes too late to take it restarts the interval after which it requests it.
-    The pause does not use the default executor, where slow calls could delay it.
+    An inline hit never suspends its task, so a loop of hits would starve all other tasks. asyncio.sleep(0) would let
+    them run, but could still starve other threads. It releases the GIL only for a moment. A thread that wakes too late
+    to take the GIL starts its wait again, and so never forces a switch.
+
+    The pause is therefore a round trip to another thread. It does not use the default executor, where slow calls could
+    delay it.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop):
@@ -61,7 +64,7 @@ async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: d
         await pacer.pause()
     try:
         result = getattr(client, attempt)(*args, **kwargs)
-    except TypeError:  # the message would name the variant instead of the method
+    except TypeError:  # wrong arguments: let the real method raise it, so that the message has its name
         return None
     except Exception:
         pacer.budget -= 1

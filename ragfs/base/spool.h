@@ -1,5 +1,6 @@
 // Spool: an append-only buffer that moves to a temporary file when it outgrows its memory.
 //
+// It holds data of unknown size, such as an upload or a long listing, until that data is complete.
 // The file is in $TMPDIR, or else in /var/tmp or /tmp. It is unlinked at once, so it disappears with the object or the
 // process. It is not encrypted.
 // Thread safety: not synchronized.
@@ -18,8 +19,8 @@
 namespace ragfs {
 
 struct SpoolOptions {
-  uint64_t memory_bytes = 1 << 20;     // more than this is moved to the file
-  uint64_t fallback_bytes = 64 << 20;  // the limit of the memory if no file can be created
+  uint64_t memory_bytes = 1 << 20;     // above this size, the buffered data is moved to the file
+  uint64_t fallback_bytes = 64 << 20;  // the maximum size if no file can be created
   // Optional. Receives the size that the file is about to have, and may reject it.
   std::function<Result<void>(uint64_t file_bytes)> reserve = {};
 };
@@ -30,7 +31,7 @@ class Spool {
 
   // After an error, the contents are undefined. Errors: full, io, those of SpoolOptions::reserve.
   Result<void> append(std::string_view data);
-  // Frees the memory if there is a file. Errors: as append().
+  // If there is a file, moves the buffered data to it and frees the memory. Errors: as append().
   Result<void> flush();
 
   uint64_t size() const { return file_bytes_ + memory_.size(); }
@@ -48,7 +49,7 @@ class Spool {
   OwnedFd file_;
   bool creation_failed_ = false;
   uint64_t file_bytes_ = 0;
-  std::string memory_;  // follows the contents of the file
+  std::string memory_;  // the data that follows the contents of the file
 };
 
 }  // namespace ragfs

@@ -14,7 +14,7 @@ constexpr size_t kMaxAncestors = 8;             // searched for one path
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
-// The misses in a directory until it is fetched again.
+// The number of misses in a directory before it is fetched again.
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
 
@@ -106,7 +106,8 @@ CachedStat AncestorListings::find(const Context& ctx, const MountPath& target) {
   const bool was_absent = hints_.get(target.at.absence_id()) >= kAbsent;
   const auto find_listing = [&](PathView dir) {
     const MountPath ancestor(mount_, dir);
-    // Each lookup may be a round trip to the provider, and most paths have a parent.
+    // Each lookup may be a round trip to the provider. The parent usually exists, so higher ancestors are looked up
+    // only in memory, unless the path was absent before.
     if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor.at, ObjectKind::listing);
     ancestor.at.make_current_like(target.at);
     return reader_.lookup(ancestor.at, ObjectKind::listing, ctx.deadline).hit;
@@ -141,7 +142,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) 
     dir = above.parent();
   }
   CachedStat answer = fetch_upward(ctx, path, dir);
-  // Only the stored listing has the stamp that KnownDirectories needs.
+  // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
   if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
   return remember(target, std::move(answer));
 }
@@ -152,7 +153,7 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
     const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
     if (!listing) {
       if (!is_absence(listing.error().code) || dir.is_root()) return answer;
-      answer = cached_not_found(path);  // the search goes on only for the sake of later calls
+      answer = cached_not_found(path);  // continue, to cache a listing that answers later calls
       continue;
     }
     const PathView child = child_toward(dir, path);
@@ -183,7 +184,7 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
   if (listing) {
     const size_t entries = (*listing)->size();
     const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
-    // A backend need not honor the bound.
+    // A backend may ignore max_listing_entries and return more.
     hints_.set(key, static_cast<uint32_t>(cost) + (entries > kMaxFetchedEntries ? kMissesIfUncacheable : 0));
   } else if (const ErrorCode code = listing.error().code; !is_absence(code)) {
     const bool is_lasting =

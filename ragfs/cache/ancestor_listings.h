@@ -1,13 +1,16 @@
 // AncestorListings: finds the attributes or the absence of a path in the listing of its nearest existing ancestor.
 //
+// For example, the listing of /a answers stat("/a/b"). If it has no entry "b", it also proves that /a/b/c/d is absent.
 // A path cannot appear without a mutation that invalidates that listing, so an answer is as valid as the listing.
-// Heuristics decide only when a missing listing is fetched:
+//
+// If no cached listing answers, the class may fetch one: it lists the directory in the backend and caches the result.
+// That costs more than a stat, but also answers later calls for the other names. Heuristics decide when to fetch:
 // - S3 and databases are listed at the first miss, because a small listing costs about as much as a stat. A local
 //   directory is listed when a path misses again. Its first read never uses a listing, and so finds a file that another
 //   program has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
-// - A directory that is too large or cannot be cached is left alone for many misses. Backends stop listing it early.
-// Each search starts in KnownDirectories, and adds a directory that it finds in a listing.
+// - A directory that is too large or cannot be cached is not fetched during the next 10,000 misses in it.
+// Each search first asks KnownDirectories. If a listing shows that the path is a directory, it is added there.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -38,9 +41,10 @@ class AncestorListings {
   // After find() has failed: lists ancestors in the backend, if that is worthwhile.
   CachedStat fetch(const Context& ctx, const MountPath& target);
 
-  // Before the backend reads or lists `target`: true if it does not exist. Fetches only if it was absent before.
+  // Call before the backend reads or lists `target`. True if a listing proves that it does not exist; false if it
+  // exists or that is unknown. Fetches a listing only if an earlier call found the path absent.
   bool is_absent(const Context& ctx, const MountPath& target);
-  // After that backend call has returned not_found: prepares is_absent() for the next one.
+  // Call if that backend call has returned not_found, so that is_absent() can answer the next one.
   void on_not_found(const Context& ctx, const MountPath& target);
 
   // Answers from one listing. Empty if it cannot; see judge().
@@ -48,30 +52,39 @@ class AncestorListings {
   bool lists_at_first_miss() const { return lists_at_first_miss_; }
 
  private:
-  // What happened to the last calls for a path.
+  // The outcome of the last calls for a path. The code compares these values by their order.
+  // - kMissed: a stat of this local path has missed once, so the next miss fetches a listing.
+  // - kAbsent: the path did not exist.
+  // - kAbsentAncestor: it did not exist when a path below it was searched, so the next fetch starts above it.
   enum History : uint32_t { kNothing, kMissed, kAbsent, kAbsentAncestor };
   struct Search {
     CachedStat answer;
-    PathView to_fetch;  // the directory whose listing would probably answer
+    PathView to_fetch;  // the directory whose listing would probably answer; the path itself if none would
   };
 
-  // `find_listing(dir)` returns a valid listing or nothing.
+  // Answers from the nearest ancestor with a cached listing. `find_listing(dir)` returns a valid listing or nothing.
   template <typename Find>
   Search search(PathView path, const Find& find_listing) const;
   Search search_memory(PathView path) const;
   std::optional<CacheHit> usable(std::optional<CacheHit> listing) const;
-  // `entry` is the entry of `child`, which is `path` or an ancestor of it, in the listing of its parent.
+  // Derives the stat result of `path` from one listing. `child` is `path` or an ancestor of it, and `entry` is the
+  // entry of `child` in that listing. Empty for a symlink, if `path` is below an existing directory, or if the
+  // backend's listings cannot prove the absence.
   CachedStat judge(PathView path, PathView child, std::optional<FileInfo> entry) const;
+  // Fetches the listing of `dir`, or of its nearest existing ancestor, and answers from it.
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
+  // Updates the History of `target` and returns `answer`.
   CachedStat remember(const MountPath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return MountPath(mount_, path).at.absence_id(); }
 
   MountState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
-  PathHints& hints_;  // a History by absence_id(), and the misses until a directory's next fetch by its complement
+  // The key absence_id(), a hash of the path, holds its History. The key ~absence_id() of a directory holds the number
+  // of misses that must pass before the directory is fetched again.
+  PathHints& hints_;
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;
   const bool lists_at_first_miss_;

@@ -1,12 +1,15 @@
 // KnownDirectories: remembers that directories exist, while files in and beside them change.
 //
-// In an object store, every mutation invalidates the listings of all its ancestors, so a writer cannot use them. An
-// entry of this table instead consists of two facts, each with a stamp that is validated against the invalidation log:
+// This saves a backend request when a writer checks that a parent directory exists. Cached listings cannot do that
+// reliably: in an object store, every mutation invalidates the listings of all its ancestors. A directory there may
+// also disappear with its last key. An entry of this table therefore consists of two facts. Each has a stamp that is
+// validated against the invalidation log:
 // - The path is a directory. This ends with a mutation of that path or of an enclosing subtree.
 // - A "known path" at or below the path exists, so the directory has not disappeared with its last key. This ends
 //   with a mutation of the known path, of anything below it, or of an enclosing subtree.
 // The first known path is the directory itself. Each file or directory that this process creates below it becomes the
-// next one. That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
+// next one. For example, a write of /a/b.md ends the second fact for /a, but /a/b.md then proves that /a exists.
+// That does not reset the entry's age, which `revalidate_ms` and the TTL limit.
 //
 // In a database, a directory is a row that does not change with its children, so the first fact is sufficient. The
 // entry holds the row's attributes. The root has an entry too, because no listing describes it.
@@ -25,10 +28,10 @@
 
 namespace ragfs {
 
-// Paths are relative to the mount. For other backends, the table stays empty.
+// Paths are relative to the mount. The table stays empty unless the backend is an object store or a database.
 class KnownDirectories {
  public:
-  // `has_markers`: as in CachedMountConfig.
+  // `has_markers`: mkdir() in the object store writes a marker key, so its success proves that the directory exists.
   KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers);
 
   bool is_enabled() const { return (is_object_store_ || is_database_) && mount_.uses_cache(); }
@@ -41,7 +44,8 @@ class KnownDirectories {
 
   // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
-  // These two follow a successful mutation. `commit` must come from Mutation::undisturbed_commit().
+  // Call these two after a successful mutation. They make `path` the known path of its ancestors; on_mkdir() also adds
+  // it. `commit` must come from Mutation::undisturbed_commit().
   void on_written(PathView path, Stamp commit);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
 

@@ -33,10 +33,12 @@ void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t w
   work_available_.notify_all();
 }
 
-// A database has a fixed pool of connections, so more threads would only wait for it.
+// Only an object store (the trait recursive_listing) gets more than width_ reads. A database has a fixed pool of
+// connections, so more threads would only wait for it.
 void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
   if (count <= width_ || !mount.backend().traits().recursive_listing) return for_each(count, work);
-  // Keeps enough reads in flight to complete one per interval. A low quantile excludes the queueing that they cause.
+  // Runs latency / kIntervalNs reads at once, so that one completes per interval. The latency is the 10th percentile,
+  // which excludes the queueing that these reads cause.
   constexpr uint64_t kIntervalNs = 250'000;
   LatencySnapshot latency = mount.read_latency().snapshot();
   if (latency.count == 0) latency = mount.list_latency().snapshot();

@@ -2,7 +2,8 @@
 //
 // The calling thread takes part and runs every item that no worker has started, so it never waits for queued work.
 // Threads are started on demand. Work that outlives its call belongs on the PrefetchExecutor.
-// Bounds: kMaxWidening * width - 1 threads and kMaxTickets queued requests for a worker.
+// A batch queues one "ticket" for each worker that it wants. A worker takes a ticket and runs items until none is left.
+// Bounds: kMaxWidening * width - 1 threads and kMaxTickets queued tickets.
 // Thread-safety: all methods may be called from any thread. No lock is held while an item runs.
 #pragma once
 
@@ -32,11 +33,12 @@ class ReadExecutor {
 
   // Calls work(0) to work(count - 1) in any order and waits for all of them. `work` must not throw.
   void for_each(size_t count, const std::function<void(size_t)>& work) { for_each(count, work, width_); }
-  // The same for reads from `mount`. The higher the latency of an object store, the more reads run at once.
+  // The same for reads from `mount`. For an object store with a high latency, up to kMaxWidening * width reads run at
+  // once.
   void for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work);
 
  private:
-  static constexpr size_t kMaxWidening = 3;  // leaves a quarter of an S3 mount's 64 sessions to other calls
+  static constexpr size_t kMaxWidening = 3;  // 3 * 16 reads leave 16 of an S3 mount's 64 sessions to other calls
   static constexpr size_t kMaxTickets = 1024;
   struct Batch {
     const std::function<void(size_t)>* work = nullptr;

@@ -114,8 +114,9 @@ class PinnedTree {
 
 }  // namespace
 
-// Supplies the listings of one walk. For a remote backend (the trait recursive_listing: one slow request can list many
+// Supplies the listings of one walk. For an object store (the trait recursive_listing: one slow request can list many
 // directories) it fetches sibling directories together. The walk announces them through DirectorySource::upcoming.
+// A listing waits in fetched_ until the walk asks for it.
 class TreeWalker::ListingSource {
  public:
   // `keeps_listings`: keep each listing after returning it. grep() may walk the tree twice: to collect the files to
@@ -137,10 +138,10 @@ class TreeWalker::ListingSource {
     std::erase_if(fetched_, is_passed);
     std::erase_if(requests_below_, is_passed);
   }
-  // For a walk that needs all listings below `root`, an existing directory. If that of `root` is missing, it does not
-  // take a round trip of its own.
+  // Call before a walk that needs all listings below `root`, an existing directory. If the listing of `root` is not
+  // cached, lists the subtree recursively, which saves the separate request for `root`.
   void expect_subtree(PathView root) {
-    constexpr size_t kMaxRequests = 2;  // in a larger tree, only some directories are complete
+    constexpr size_t kMaxRequests = 2;  // in a larger tree, the walk fetches the other directories later
     if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
       walker_.mount_.track_read(root, ObjectKind::listing);
       fetched_.emplace(root.text(), *std::move(cached.front()));
@@ -148,8 +149,9 @@ class TreeWalker::ListingSource {
       fetch_below(root, kMaxRequests);
     }
   }
-  // For a tree or glob that will enter the subdirectories of `root`, which may not exist. Replaces a missing listing
-  // of `root` by one recursive request, but only in its first walk. Later, most listings below it are cached.
+  // Call before a tree or glob that will enter the subdirectories of `root`, which may not exist. If the listing of
+  // `root` is not cached, sends one recursive request instead of listing only `root`. It does so only in the first walk
+  // of `root`, because later walks find most listings below it in the cache.
   void expect_descent(PathView root) {
     MountState& mount = walker_.mount_;
     if (!mount.backend().traits().recursive_listing || ctx_.bypass_cache || !mount.serves(root)) return;
@@ -230,7 +232,7 @@ class TreeWalker::ListingSource {
     fetched_.erase(fetched_.lower_bound(text + '/'), fetched_.lower_bound(text + '0'));  // '0' follows '/'
   }
 
-  // Ignores errors: list_one() reports them.
+  // Lists the subtree of `dir` recursively into fetched_ and the cache. Ignores errors: list_one() reports them.
   void fetch_below(PathView dir, size_t max_requests) {
     if (keeps_listings_) {
       size_t& earlier_requests = requests_below_[std::string(dir.text())];
@@ -266,6 +268,7 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
   if (!cached_walks_) return mount_.backend().tree(ctx, path, options);
   ListingSource listings(*this, ctx);
   if (options.level_limit.value_or(UINT64_MAX) > 1 && options.node_limit != uint64_t{0}) listings.expect_descent(path);
+  // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
   if (wanted == 0) return walk_tree(ctx, path, options, listings.source());
   std::vector<Path> directories;
@@ -330,6 +333,7 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   if (!cached_grep_ || prefers_backend) return grep_without_filling(ctx, path, options, sink);
   ListingSource listings(*this, ctx, /*keeps_listings=*/true);
   // For a remote backend, a second walk runs ahead of the search and finds the next files, to read them in batches.
+  // It plans a limited number of files at a time, and runs again when the search has passed `last_planned`.
   const bool reads_in_batches = is_remote(traits) && !traits.ripgrep_semantics;
   std::optional<GrepPrefetcher> batched;
   std::optional<Path> last_planned;

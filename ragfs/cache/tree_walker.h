@@ -1,7 +1,9 @@
 // TreeWalker: tree, glob and grep over the cached listings and files of one mount.
 //
-// It uses the same walk functions as the backends (ragfs/fs/walk.h), so the results are identical. For a remote backend
-// it fetches the missing listings and files in batches.
+// It uses the same walk functions as the backends (ragfs/fs/walk.h), so the results are identical.
+// - An object store can list many directories in one request. The missing listings are fetched that way.
+// - For an object store or a database server, grep reads the next files in concurrent batches.
+// - try_tree() uses only listings in this process's memory, and never blocks.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -32,7 +34,7 @@ class TreeWalker {
   Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit);
 
  private:
-  // Supplies the directory listings of one walk, and fetches them in batches from a remote backend.
+  // Supplies the directory listings of one walk, and fetches them in batches from an object store.
   class ListingSource;
 
   // grep() without cached_grep_: may use files that are already in memory, but does not add files to the cache.
@@ -45,7 +47,7 @@ class TreeWalker {
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
-  PathHints& hints_;         // marks the roots of earlier walks
+  PathHints& hints_;         // nonzero for the root of an earlier walk; see expect_descent()
   const bool cached_walks_;  // tree and glob use cached listings; otherwise the backend runs them
   const bool cached_grep_;   // grep reads files through the cache and fills it
   const bool has_memory_tier_;

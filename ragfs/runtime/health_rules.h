@@ -1,7 +1,7 @@
 // The rules that derive the state of a component, and a hint for the operator, from its probe and its status.
 //
-// docs/operations/monitoring.md has a runbook entry for each result. None of the functions sets
-// ComponentHealth::since_ms. Thread-safety: pure functions.
+// docs/operations/runbook.md has an entry for each result. None of the functions sets ComponentHealth::since_ms.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <optional>

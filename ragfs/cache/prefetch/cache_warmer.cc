@@ -72,7 +72,8 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
   rules.on_unreadable = [&](PathView dir) { report.failed += is_walked_before(after, dir) ? 1 : 0; };
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
     if (!is_walked_before(after, item.path)) return true;
-    // Finding `after` is slow in a directory that is too large for the cache, and must not dominate the step.
+    // Each step first walks to `after`, which is slow in a directory that is too large for the cache. The step's time
+    // therefore starts here, and is at least as long as that walk.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
     add(item.path, *item.info);
     if (item.info->is_dir() || !step_end->expired()) return true;

@@ -32,9 +32,9 @@ class CacheWarmer {
   // An entry of an earlier run is revalidated first. Adds the counts to `report`, including those of failed reads.
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
-  // One step of loading the listings and files at and below `path`, which ends after about half a second. It continues
-  // behind `after`, which is the root at first and then WarmReport::next. With `counts_only`, it loads only listings
-  // and counts the files. Errors: those of stat() and read_dir().
+  // Loads the listings and files at and below `path`, in steps of about half a second. Each call is one step. Pass "/"
+  // as `after` in the first call, and then WarmReport::next until that is empty. With `counts_only`, it loads only
+  // listings and counts the files. Errors: those of stat() and read_dir().
   Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only, WarmReport& report);
 
  private:

@@ -1,5 +1,6 @@
-// HotKeys: estimates the most frequently read entries of one backend, per scope (key_space.h).
+// HotKeys: estimates the most frequently read entries of one backend, per scope.
 //
+// A scope is a subtree such as `resources/NAME` of one account; see scope_length() in key_space.h.
 // A count-min sketch (Cormode and Muthukrishnan, 2005) counts sampled reads, and each scope keeps the paths with the
 // highest estimates. All counts are halved periodically, so that old reads lose weight. The estimates are used only for
 // reports, prefetching and warm-up.

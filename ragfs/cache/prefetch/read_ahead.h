@@ -6,6 +6,7 @@
 // - two consecutive files of a directory: the following files, and more once half of those have been read;
 // - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
 // - a miss or a listing in a scope: the scope's hot keys, which are its most frequently read entries (hot_keys.h).
+// By default, only the abstracts of remote backends are prefetched (PrefetchConfig::remote_abstracts_only).
 // Prefetches are ordinary fills, but count neither as hits nor as misses. Their entries are evicted first until they
 // are read (store/memory/s3_fifo.h). Predictions that have rarely been used are suspended (prefetch_yield.h).
 // Each prefetched entry is remembered until it is read (a use), or is changed, evicted or unread for too long (waste).
@@ -83,7 +84,8 @@ class ReadAhead {
   // because some are already cached.
   static constexpr size_t kCandidatesPerObject = 4;
   enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree };
-  // Why an entry is prefetched. The share of used prefetches is tracked per reason. The first three follow a listing.
+  // Why an entry is prefetched. The share of used prefetches is tracked per reason. `abstract`, `overview`, `listing`:
+  // that entry of a directory that was just listed as a subdirectory. `sequence`: files are being read in order.
   // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
   struct Item {
@@ -138,6 +140,7 @@ class ReadAhead {
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
+  // Reads items until none is left or the executor refuses. Several tasks may share `reads`.
   void read_remaining(Reads& reads);
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
   bool is_futile(const Item& item);
