@@ -66,7 +66,8 @@ def parse_options():
 
 def main() -> int:
     options = parse_options()
-    run = json.loads(report.RESULTS.read_text()) if options.resume else {"machine": machine(), "benchmarks": {}}
+    resumes = options.resume and report.RESULTS.exists()  # a run may be interrupted before its first result
+    run = json.loads(report.RESULTS.read_text()) if resumes else {"machine": machine(), "benchmarks": {}}
     if run["machine"] != machine():
         sys.exit(f"bench/run all: {report.RESULTS} is from another machine. Start a new run without --resume.")
     entries = run["benchmarks"]
