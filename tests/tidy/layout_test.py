@@ -130,10 +130,8 @@ def sources_by_target() -> dict[str, set[str]]:
     """Returns the project's .cc files that each CMake target of the existing build compiles."""
     targets = defaultdict(set)
     for entry in json.loads((BUILD / "compile_commands.json").read_text()):
-        file = Path(entry["file"])
-        paths = re.findall(r'#include "(.+)"', file.read_text()) if file.parent.name == "Unity" else [str(file)]
         target = re.search(r" -o \S*?CMakeFiles/(\S+?)\.dir/", entry["command"]).group(1)
-        targets[target].update(path.removeprefix(f"{source.ROOT}/") for path in paths)
+        targets[target].update(source.compiled_by(entry))
     return {target: paths.intersection(source.cpp()) for target, paths in targets.items()}
 
 

@@ -108,3 +108,10 @@ def closure(name: str) -> frozenset[str]:
         seen.add(current)
         todo += [path for _, path in includes(current)]
     return frozenset(seen)
+
+
+def compiled_by(entry: dict) -> list[str]:
+    """Returns the source files of an entry of compile_commands.json. A unity file stands for those that it includes."""
+    file = Path(entry["file"])
+    paths = re.findall(r'#include "(.+)"', file.read_text()) if file.parent.name == "Unity" else [str(file)]
+    return [path.removeprefix(f"{ROOT}/") for path in paths]

@@ -11,6 +11,7 @@ import re
 import shlex
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
@@ -21,9 +22,17 @@ from support import CLANG_BUILD, JOBS, build_with_clang, run
 
 CACHE = Path(os.environ.get("RAGFS_TIDY_CACHE")
              or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy")
-DISABLED_FOR_TESTS = ("--checks=-clang-analyzer-*,-performance-*,-bugprone-narrowing-conversions,"
-                   "-bugprone-unused-return-value,-bugprone-string-constructor")
-DEFAULT_FLAGS = ["-std=c++23", "-Wall", "-Wextra", "-Werror", "-DRAGFS_TEST_HOOKS"]
+DISABLED_FOR_TESTS = ["clang-analyzer-*", "performance-*", "bugprone-narrowing-conversions",
+                      "bugprone-unused-return-value", "bugprone-string-constructor"]
+
+
+@dataclass(frozen=True)
+class Unit:
+    """A translation unit. `flags` has no input or output file."""
+
+    name: str
+    sources: tuple[str, ...]
+    flags: tuple[str, ...]
 
 
 @cache
@@ -32,69 +41,65 @@ def version(tool: str) -> str:
 
 
 @cache
-def commands() -> dict[str, list[str]]:
-    """Maps each file to its compiler flags in the clang preset, without output files and absolute paths."""
-    database = CLANG_BUILD / "compile_commands.json"
-    found = {}
-    for entry in json.loads(database.read_text()):
-        name = os.path.relpath(entry["file"], source.ROOT)
+def units() -> list[Unit]:
+    """Builds the clang preset, for its precompiled headers. Returns its units, each source file in only one."""
+    build_with_clang("all")
+    found, unseen = [], set(source.cpp())
+    for entry in json.loads((CLANG_BUILD / "compile_commands.json").read_text()):
         words = shlex.split(entry["command"])
-        flags = [word for index, word in enumerate(words) if index > 0 and word not in ("-o", "-c", entry["file"])
-                 and words[index - 1] != "-o"]
-        found[name] = [flag.replace(str(source.ROOT), ".") for flag in flags]
+        output = words[words.index("-o") + 1]
+        flags = tuple(word for word in words[1:] if word not in ("-o", output, "-c", entry["file"]))
+        sources = tuple(name for name in source.compiled_by(entry) if name in unseen)
+        if sources and "mutant" not in output:
+            found.append(Unit(re.sub(r"\W+", "_", output), sources, flags))
+            unseen -= set(sources)
     return found
 
 
-def flags_for(name: str) -> list[str]:
-    """Returns the flags of the file, else those of another source in its folder, else the defaults."""
-    folder = str(Path(name).parent)
-    beside = [file for file in commands() if str(Path(file).parent) == folder]
-    return commands().get(name) or (commands()[beside[0]] if beside else ["-I.", "-Iinclude", *DEFAULT_FLAGS])
+def run_cached(kind: str, checked: list[Unit], command, *also: str) -> None:
+    """Runs command(unit), JOBS at a time, for each unit that has no cached clean result."""
 
-
-def key(kind: str, name: str, *also: str) -> Path:
-    digest = hashlib.sha256("\0".join([kind, *also, *flags_for(name)]).encode())
-    for part in sorted(source.closure(name)):
-        digest.update(part.encode() + b"\0" + source.text(part).encode(errors="replace") + b"\0")
-    return CACHE / f"{kind}-{digest.hexdigest()}"
-
-
-def run_cached(kind: str, names: list[str], command, *also: str) -> None:
-    """Runs command(name), JOBS at a time, for each file that has no cached clean result."""
-    problems = []
-
-    def one(name: str):
-        marker = key(kind, name, *command(name), *also)
+    def check(unit: Unit) -> list[str]:
+        words = command(unit)
+        digest = hashlib.sha256("\0".join([version(words[0]), *words, *also]).replace(str(source.ROOT), "").encode())
+        for part in sorted(set().union(*map(source.closure, unit.sources))):
+            digest.update(part.encode() + b"\0" + source.text(part).encode(errors="replace") + b"\0")
+        marker = CACHE / f"{kind}-{digest.hexdigest()}"
         if marker.exists():
-            return name, None
-        done = subprocess.run(command(name), cwd=source.ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+            return []
+        done = subprocess.run(words, cwd=source.ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                               errors="replace", check=False)
-        if done.returncode == 0:
-            CACHE.mkdir(parents=True, exist_ok=True)
-            marker.touch()
-            return name, None
-        return name, done.stdout + done.stderr
+        if done.returncode != 0:
+            lines = (done.stdout + done.stderr).splitlines()
+            problems = [line for line in lines if re.search(r"(error|warning):", line)] or [unit.name, *lines[-8:]]
+            print(*problems, sep="\n", flush=True)
+            return problems
+        CACHE.mkdir(parents=True, exist_ok=True)
+        marker.touch()
+        return []
 
     with ThreadPoolExecutor(JOBS) as pool:
-        for name, output in pool.map(one, names):
-            if output is not None:
-                errors = [line for line in output.splitlines() if re.search(r"(error|warning):", line)]
-                problems += [f"{name}:", *(errors[:8] or output.splitlines()[-8:])]
-    assert not problems, "\n".join(problems)
+        problems = {problem for found in pool.map(check, checked) for problem in found}
+    assert not problems, f"{len(problems)} problems; see the output"
 
 
 @pytest.mark.full
-def test_headers_self_contained():
-    """Each header compiles on its own."""
-    build_with_clang()
-    names = [name for name in source.headers() if name.startswith(("include/", "ragfs/", "tools/", "tests/"))]
-    # Use -include, because #pragma once is an error in a main file.
-    run_cached(
-        "self-contained",
-        names,
-        lambda name: ["clang++-19", *flags_for(name), "-I.", "-fsyntax-only", "-include", name, "-xc++", "/dev/null"],
-        version("clang++-19"),
-    )
+def test_files_compile_separately():
+    """A unity build hides missing includes. A header that has a source file is that file's first include."""
+    flags = {name: unit.flags for unit in units() for name in unit.sources}
+    flags_by_folder = {Path(name).parent: its_flags for name, its_flags in flags.items()}
+    for name in source.headers():
+        if name.startswith("include/"):
+            flags[name] = ("-std=c++23", "-Wall", "-Wextra", "-Werror", "-Iinclude")
+        elif name.removesuffix(".h") + ".cc" not in flags and Path(name).parent in flags_by_folder:
+            flags[name] = flags_by_folder[Path(name).parent]
+
+    def command(unit: Unit) -> list[str]:
+        # #pragma once is an error in a main file.
+        file = ["-include", unit.name, "-xc++", "/dev/null"] if unit.name.endswith(".h") else [unit.name]
+        return ["clang++-19", *unit.flags, "-fsyntax-only", *file]
+
+    run_cached("separate", [Unit(name, (name,), its_flags) for name, its_flags in flags.items()], command)
 
 
 @pytest.mark.integration
@@ -104,26 +109,28 @@ def test_clang_format():
 
 @pytest.mark.full
 def test_clang_build():
-    """Compiles each source file separately, with clang's thread-safety analysis."""
+    """Includes clang's thread-safety analysis."""
     build_with_clang("all")
 
 
 @pytest.mark.full
 def test_clang_tidy():
-    """Checks all sources of the clang preset and their headers. Tests skip slow and pedantic checks."""
-    build_with_clang()
+    """Checks whole unity units, because most of the time goes to the standard headers. Tests skip pedantic checks."""
 
-    def command(name: str) -> list[str]:
-        disabled = [DISABLED_FOR_TESTS] if name.endswith("_test.cc") else []
-        if name.startswith("ragfs/server/"):
-            disabled = ["--checks=-clang-analyzer-*"]  # false positives in Boost.Asio
-        return ["clang-tidy-19", "-p", "build/clang", "--quiet", *disabled,
-                "--extra-arg=-Wno-unknown-warning-option", name]
+    def command(unit: Unit) -> list[str]:
+        # The static analyzer enters included .cc files only if the main file has this name (a convention of WebKit).
+        file = CLANG_BUILD / "tidy" / f"UnifiedSource_{unit.name}.cc"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("".join(f'#include "{source.ROOT / name}"  // NOLINT\n' for name in unit.sources))
+        disabled = []
+        if any(name.endswith("_test.cc") or name.startswith("tests/") for name in unit.sources):
+            disabled = DISABLED_FOR_TESTS
+        elif unit.sources[0].startswith("ragfs/server/"):
+            disabled = ["clang-analyzer-*"]  # false positives in Boost.Asio
+        return ["clang-tidy-19", "--quiet", "--config-file=.clang-tidy", f"--header-filter=^{source.ROOT}/",
+                "--checks=" + ",".join(f"-{check}" for check in disabled), str(file), "--", *unit.flags]
 
-    names = [name for name in source.cpp() if name.endswith(".cc") and name in commands()]
-    # Start the largest files first, to shorten the total time.
-    names.sort(key=lambda name: -len(source.text(name)))
-    run_cached("clang-tidy", names, command, version("clang-tidy-19"), source.text(".clang-tidy"))
+    run_cached("clang-tidy", units(), command, source.text(".clang-tidy"))
 
 
 def test_scripts_parse():
