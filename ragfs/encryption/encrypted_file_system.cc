@@ -290,7 +290,7 @@ Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint6
 }
 
 std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView path) {
-  const std::optional<Bytes> stored = inner_->try_read(ctx, path);
+  std::optional<Bytes> stored = inner_->try_read(ctx, path);
   if (is_internal_name(path.name())) return stored;
   if (!stored || stored->size() > kMaxTryReadBytes) return std::nullopt;
   Result<Bytes> content = unseal(ctx, path, *stored, /*may_block=*/false);

@@ -213,7 +213,7 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const std::vector<ProviderDisk> disks = instance_.disks().value_or(std::vector<ProviderDisk>());
   HealthReport report;
   const ForkSafeLock lock(mutex_);
-  const Targets& targets = targets_;  // the thread-safety analysis does not follow the lock into a lambda
+  const Targets targets = targets_;  // a copy: the thread-safety analysis does not follow the lock into a lambda
   const auto failure_of = [&](std::string_view name, uint64_t mount_id) -> std::optional<Error> {
     for (const auto& target : targets) {
       if (target->name != name || target->mount_id != mount_id) continue;

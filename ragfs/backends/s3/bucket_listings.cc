@@ -45,7 +45,7 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   S3Request request = list_request(prefix, by_directory);
   if (!after.empty()) request.query.emplace_back("start-after", after);
   for (std::string token;;) {
-    Result<ListingPage> page = parse_list(first ? *std::move(first) : send(ctx, std::move(request)));
+    Result<ListingPage> page = parse_list(first ? std::move(*first) : send(ctx, std::move(request)));
     first.reset();
     if (!page) return std::unexpected(std::move(page.error()));
     // is_hierarchical() detects the kind of store and remembers it. It is called before `by_directory` is tested, so

@@ -93,7 +93,7 @@ std::optional<size_t> hash_of_files(const TlsConfig& config) {
 }  // namespace
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& config) {
-  const std::shared_ptr<TlsContext> created = std::unique_ptr<TlsContext>(new TlsContext(config));
+  std::shared_ptr<TlsContext> created = std::unique_ptr<TlsContext>(new TlsContext(config));
   {
     const size_t hash = hash_of_files(config).value_or(0);  // before loading, so that no change is missed
     const MutexLock lock(created->mutex_);

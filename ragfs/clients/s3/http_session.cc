@@ -136,7 +136,7 @@ HttpSession::~HttpSession() {
 void HttpSession::watch_sockets(void* easy) {
   const curl_sockopt_callback opened = [](void* self, curl_socket_t fd, curlsocktype) {
     static_cast<HttpSession*>(self)->socket_guards_[fd] = close_on_fork(fd);
-    return int{CURL_SOCKOPT_OK};
+    return CURL_SOCKOPT_OK;
   };
   const curl_closesocket_callback closing = [](void* self, curl_socket_t fd) {
     static_cast<HttpSession*>(self)->socket_guards_.erase(fd);

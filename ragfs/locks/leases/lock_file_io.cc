@@ -119,7 +119,7 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
   }
   // owner_id() omits the suffix that an adopting process adds (lock_token.h).
   if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
-  const LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
+  LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
   if (stale == StaleTokens::count) return conflict;
   const int64_t now_ns = Clock::system().wall_ns();
   int64_t renewed_ns = token ? token->time_ns : 0;

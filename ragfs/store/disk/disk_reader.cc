@@ -165,7 +165,7 @@ std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view k
   // The error may be transient, so the entry stays readable. Only an errno that may indicate a disk failure, such as
   // EIO, counts as a bad read.
   if (request.result < 0) {
-    if (errno_class(-request.result) == ErrnoClass::check) record_bad_read();
+    if (errno_class(static_cast<int>(-request.result)) == ErrnoClass::check) record_bad_read();
     return miss(DiskCounter::read_errors);
   }
   // Discard the data if the disk went out of service during the read.

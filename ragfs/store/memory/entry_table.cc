@@ -210,7 +210,7 @@ void EntryTable::split(size_t from, size_t to, uint64_t bit) {
       if (moves(slot.load(std::memory_order_relaxed))) slot.store(0, std::memory_order_release);
     }
   }
-  shorten(buckets_[from]);
+  shorten(buckets_[from]);  // NOLINT(clang-analyzer-core.NonNullParamChecker): only next_of() gives a null bucket
 }
 
 }  // namespace ragfs
