@@ -329,9 +329,9 @@ class Translator {
     const Node* enabled = find_non_null(source, "enabled");
     if (enabled == nullptr || !read_boolean(*enabled, "encryption.enabled")) return out;
     const std::string provider =
-        read_choice(source->find("provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
+        read_choice(find_key(source, "provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
     if (provider != "local") return out;  // add_ov_conf_secrets() sets the key service
-    const Node* local = source->find("local");
+    const Node* local = find_key(source, "local");
     const Node* file = find_key(local, "key_file");
     const std::string origin = "encryption.local.key_file";
     if (file != nullptr && !is_string(*file)) {
@@ -359,7 +359,7 @@ class Translator {
           "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
           "OpenViking's default");
     }
-    const bool is_shared = chosen == "filesystem" || chosen == "cache";
+    const bool is_shared = provider_node != nullptr && (chosen == "filesystem" || chosen == "cache");
     if (is_shared) put(out, "provider", scalar(chosen, provider_node->line, prefix + "provider"));
     for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
       const Node* node = find_non_null(source, key);
@@ -373,7 +373,7 @@ class Translator {
         warn_for_command(node->line, prefix + key, "applies only to OpenViking's locks");
       }
     }
-    if (chosen == "cache") add_redis_locks(*provider_node, out, cache_out);
+    if (is_shared && chosen == "cache") add_redis_locks(*provider_node, out, cache_out);
     return out;
   }
 

@@ -274,7 +274,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, s
       cached && !plan.config.use.shared && needs_warning(status)) {
     warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", path.text(), status.reason));
   }
-  const auto wrapped = std::make_shared<CachedMount>(std::move(backend), std::move(parts), [this, plan] {
+  auto wrapped = std::make_shared<CachedMount>(std::move(backend), std::move(parts), [this, plan] {
     auto own = make_log_source(plan.tree, config_.cache);
     if (own) return open_mount(plan, *std::move(own));
     return open_mount(plan, std::make_unique<FailedLogSource>(own.error()));

@@ -400,7 +400,7 @@ const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
   return nullptr;
 }
 
-Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log) {
+Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
   if (cache.custom_provider != nullptr) return cache.custom_provider;
   for (const Provider& provider : kProviders) {
     if (cache.provider == provider.name) return provider.open(cache, log);
@@ -421,8 +421,8 @@ Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const Cache
   return feature::kRedis.missing();
 }
 
-PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTable> table,
-                                  std::shared_ptr<MountTable> shared_backends,
+PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<MountTable>& table,
+                                  const std::shared_ptr<MountTable>& shared_backends,
                                   [[maybe_unused]] std::shared_ptr<redis::RedisClient> redis) {
   const PathLockConfig& pathlock = config.pathlock;
   const auto expire_ms = static_cast<int64_t>(pathlock.lock_expire_secs * 1000);

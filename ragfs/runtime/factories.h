@@ -55,7 +55,8 @@ const s3::S3Stats* s3_stats_of(const FileSystem& backend);
 
 // A provider with local disks records their mount points in cache.state_dir, unless that is empty (MountCheck).
 // Errors: config if the provider is unknown or not in this build; those of the provider.
-Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log = nullptr);
+Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache,
+                                                     const std::shared_ptr<Log>& log = nullptr);
 
 // Opens a client for the Redis server in `cache`, for data other than cache entries. Errors: config.
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache);
@@ -66,9 +67,9 @@ Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const Cache
 // Selects the LeaseStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
 // uses the mount table `table` and `shared_backends`, which has, at the same paths, the backends of the mounts that
 // other processes can reach.
-PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTable> table,
-                                  std::shared_ptr<MountTable> shared_backends,
-                                  std::shared_ptr<redis::RedisClient> redis);
+PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<MountTable>& table,
+                                  const std::shared_ptr<MountTable>& shared_backends,
+                                  const std::shared_ptr<redis::RedisClient>& redis);
 
 // Creates the in-process store of the near cache in front of `provider`. Returns nullptr if the near cache is disabled
 // or `provider` is itself in this process. Errors: full if the address space cannot be reserved.

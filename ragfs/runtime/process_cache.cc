@@ -142,7 +142,7 @@ Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, s
     }
     registry.slots[key] = {Registry::State::opening, {}, 1};
   }
-  const auto cache = std::make_shared<ProcessCache>(Private());
+  auto cache = std::make_shared<ProcessCache>(Private());
   cache->registry_key_ = key;
   cache->log_ = std::move(log);
   const Result<void> opened = cache->open(config, warnings);

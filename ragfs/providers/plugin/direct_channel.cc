@@ -70,7 +70,7 @@ void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
     const MutexLock lock(shared->mutex);
     ++shared->starts;
     if (opened) {
-      shared->plugin = *std::move(opened);
+      shared->plugin = std::move(*opened);
       shared->last_failure.reset();
     } else {
       ++shared->failures;

@@ -20,8 +20,6 @@
 #include "ragfs/providers/plugin/get_batcher.h"
 #include "ragfs/ragfs_engine_v1.h"
 
-extern char** environ;
-
 namespace ragfs::engine {
 namespace {
 
@@ -100,7 +98,7 @@ Result<std::shared_ptr<HostSession>> HostSession::start(const EngineConfig& conf
   auto arena = Arena::create(config.arena_bytes);
   if (!arena) return std::unexpected(arena.error());
   std::unique_ptr<HostSession> owned(new HostSession(stats, *std::move(arena), std::move(ended)));
-  const std::shared_ptr<HostSession> session = std::move(owned);
+  std::shared_ptr<HostSession> session = std::move(owned);
   if (session->handover_fd_ < 0) return fail(ErrorCode::unavailable, "cannot create an eventfd for the engine host");
   if (auto spawned = session->spawn(config); !spawned) return std::unexpected(spawned.error());
   if (auto connected = session->handshake(config, deadline, cancelled); !connected)
