@@ -423,7 +423,7 @@ Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const Cache
 
 PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<MountTable>& table,
                                   const std::shared_ptr<MountTable>& shared_backends,
-                                  [[maybe_unused]] std::shared_ptr<redis::RedisClient> redis) {
+                                  [[maybe_unused]] const std::shared_ptr<redis::RedisClient>& redis) {
   const PathLockConfig& pathlock = config.pathlock;
   const auto expire_ms = static_cast<int64_t>(pathlock.lock_expire_secs * 1000);
   PathLocksConfig locks;

@@ -22,7 +22,8 @@ Json access_fields(const AccessEntry& entry) {
   json["status"] = entry.status;
   json["bytes_in"] = entry.bytes_in;
   json["bytes_out"] = entry.bytes_out;
-  json["ms"] = static_cast<double>(entry.duration_ns / 1000) / 1000.0;  // truncated to three decimals
+  const int64_t duration_us = entry.duration_ns / 1000;
+  json["ms"] = static_cast<double>(duration_us) / 1000.0;
   if (!entry.complete) json["complete"] = false;
   return json;
 }

@@ -99,14 +99,15 @@ HttpResponse grep(Services& services, Call& call) {
   std::string lines;
   JsonArrayBuffer matches;
   const auto fits = [&] { return lines.size() + matches.size_bytes() < kMaxGrepResponseBytes; };
-  const auto summary = grep_lines(services.fs(), call.context, request->path, request->options, [&](std::string line) {
-    if (request->stream) {
-      lines.append(line).append("\n");
-    } else {
-      matches.add(line);
-    }
-    return fits();
-  });
+  const auto summary =
+      grep_lines(services.fs(), call.context, request->path, request->options, [&](const std::string& line) {
+        if (request->stream) {
+          lines.append(line).append("\n");
+        } else {
+          matches.add(line);
+        }
+        return fits();
+      });
   if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one response; set limit or stream"});
   if (!summary) return error_reply(summary.error());
   const Json document = with_skipped(

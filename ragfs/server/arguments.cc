@@ -85,7 +85,8 @@ Result<Path> BodyFields::path(const Call& call) const {
 }
 
 Result<std::string> BodyFields::text_or(const std::string& name, std::string default_value) const {
-  return json_->contains(name) ? text(name) : default_value;
+  if (json_->contains(name)) return text(name);
+  return default_value;
 }
 
 Result<bool> BodyFields::flag(const std::string& name) const {

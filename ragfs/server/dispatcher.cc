@@ -157,7 +157,8 @@ std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access a
 
 Admission Dispatcher::admit(const HttpRequest& request) const {
   Admission admission;
-  if ((admission.rejection = check_origin(request))) return admission;
+  admission.rejection = check_origin(request);
+  if (admission.rejection) return admission;
   auto target = Target::parse(request.target);
   if (!target) {
     admission.rejection = error_reply(target.error());

@@ -36,7 +36,7 @@ std::string GrepSummary::line() const {
 }
 
 Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
-                               const std::function<bool(std::string)>& sink) {
+                               const std::function<bool(const std::string&)>& sink) {
   const uint64_t limit = options.node_limit.value_or(UINT64_MAX);
   if (limit != UINT64_MAX) options.node_limit = limit + 1;
   GrepSummary summary;
@@ -97,7 +97,7 @@ void GrepSource::abandon() {
   changed_.notify_all();
 }
 
-bool GrepSource::push(std::string line) {
+bool GrepSource::push(const std::string& line) {
   const Deadline deadline = Deadline::in_ms(stall_ms_);
   const MutexLock lock(mutex_);
   while (!abandoned_ && buffer_.size() >= kBufferBytes) {
@@ -111,10 +111,10 @@ bool GrepSource::push(std::string line) {
 }
 
 Result<void> GrepSource::search() {
-  const auto summary = grep_lines(fs_, context_, root_, options_, [&](std::string line) {
+  const auto summary = grep_lines(fs_, context_, root_, options_, [&](const std::string& line) {
     // Time spent waiting for the client does not count against the deadline.
     const int64_t remaining_ns = context_.deadline.remaining_ns();
-    const bool pushed = push(std::move(line));
+    const bool pushed = push(line);
     if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(remaining_ns);
     return pushed;
   });

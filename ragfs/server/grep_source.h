@@ -30,7 +30,7 @@ struct GrepSummary {
 // is reached, the search looks for one more match to decide GrepSummary::truncated. It shortens `ctx.deadline` to limit
 // that extra work. Errors: those of FileSystem::grep(); cancelled if `sink` returns false.
 Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
-                               const std::function<bool(std::string)>& sink);
+                               const std::function<bool(const std::string&)>& sink);
 
 class GrepSource final : public BodySource {
  public:
@@ -56,7 +56,7 @@ class GrepSource final : public BodySource {
  private:
   void run();
   Result<void> search();
-  bool push(std::string line);
+  bool push(const std::string& line);
 
   FileSystem& fs_;
   Context context_;
