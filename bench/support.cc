@@ -103,7 +103,7 @@ std::vector<uint32_t> uniform_draws(uint32_t items, size_t count, uint64_t seed)
 
 double percentile(std::vector<double> samples, double quantile) {
   if (samples.empty()) return 0;
-  const auto position = static_cast<std::ptrdiff_t>(quantile * static_cast<double>(samples.size() - 1) + 0.5);
+  const auto position = std::lround(quantile * static_cast<double>(samples.size() - 1));
   std::nth_element(samples.begin(), samples.begin() + position, samples.end());
   return samples[static_cast<size_t>(position)];
 }

@@ -63,12 +63,12 @@ CacheConfig with_state_dir(CacheConfig cache) {
 // hides their contents. The incarnation alone is not enough: a disk keeps it while it is absent for a whole run.
 // The salt is stored as the target of a symbolic link, which cannot be partly written.
 std::string disk_key_salt(const std::string& incarnation, const StateDir& state_dir) {
-  const std::string new_salt = fmt::format("{}-{:016x}", incarnation, random_u64());
+  std::string new_salt = fmt::format("{}-{:016x}", incarnation, random_u64());
   const Result<OwnedFd> directory = state_dir.open();
   if (!directory) return new_salt;
   const std::string link = state_dir.path() + "/key_salt";
   std::error_code error;
-  const std::string previous = std::filesystem::read_symlink(link, error).string();
+  std::string previous = std::filesystem::read_symlink(link, error).string();
   if (previous.starts_with(incarnation)) return previous;
   std::filesystem::remove(link, error);
   std::filesystem::create_symlink(new_salt, link, error);  // after a failure, the next start is cold

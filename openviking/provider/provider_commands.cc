@@ -188,7 +188,7 @@ Result<RespValue> ProviderCommands::move(const Words& words) {
   int64_t target_expires_ms = 0;
   auto from = load_list(source, source_expires_ms);
   if (!from) return std::unexpected(std::move(from.error()));
-  const RespValue moved = from->pop(words[3] == "RIGHT");
+  RespValue moved = from->pop(words[3] == "RIGHT");
   if (moved.is_null()) return moved;
   auto to = other ? load_list(target, target_expires_ms) : from;
   if (!to) return std::unexpected(std::move(to.error()));

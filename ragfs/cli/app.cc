@@ -52,7 +52,7 @@ class CommandLine {
     add_read_commands();
     add_write_commands();
     add_copy_commands();
-    add_transfer_commands(session_, [this](auto... arguments) { return add_command(app_, arguments...); });
+    add_transfer_commands(session_, [this](auto... arguments) { return add_command(app_, std::move(arguments)...); });
     add_admin_commands(app_, session_, std::bind_front(&CommandLine::add_command, this));
     add_config_commands();
     add_other_commands();

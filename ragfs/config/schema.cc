@@ -87,8 +87,7 @@ Json field_schema(const Field& field, const void* owner) {
   Json out = type_schema(field);
   out["description"] = field.unit.empty() ? field.description : field.description + " Unit: " + field.unit + ".";
   const Json value = value_as_json(field, owner);
-  const bool is_empty_text = value.is_string() && value.get<std::string>().empty();
-  const bool unset = value.is_null() || (field.kind == FieldKind::choice && is_empty_text);
+  const bool unset = value.is_null() || (field.kind == FieldKind::choice && value == "");
   if (!field.required && !unset) out["default"] = value;
   return out;
 }
