@@ -113,7 +113,7 @@ TEST_F(PathLocksTest, NestedLeaseOutlivesOuterLease) {
 // Regression test for an upstream bug: a failed nested lock released the caller's outer lock.
 TEST_F(CaseA19, FailedNestedLockKeepsOuterLock) {
   const std::string outer = take(subtree_lock("/a"));
-  const std::string other = take(exact_lock("/b/f"));
+  take(exact_lock("/b/f"));
   const std::array both{exact_lock("/a/f"), exact_lock("/b/f")};
   EXPECT_FALSE(locks.leases().acquire(lease_requests(both), 0, outer));
   EXPECT_TRUE(is_locked("/a/x"));

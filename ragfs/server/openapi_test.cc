@@ -88,6 +88,7 @@ TEST_F(OpenApi, PathParametersMatchTheRoutes) {
 
 // Returns the target if `schema` is a $ref, and otherwise `schema` itself. Throws if the target does not exist.
 const Json& resolve_ref(const Json& document, const Json& schema) {
+  // NOLINTNEXTLINE(bugprone-return-const-ref-from-parameter): `schema` is a part of `document`
   if (!schema.contains("$ref")) return schema;
   const std::string ref = schema["$ref"].get<std::string>();
   EXPECT_THAT(ref, HasSubstr("#/"));
