@@ -40,7 +40,7 @@ struct Shared {
 std::string key_of(int key) { return fmt::format("key{}", key); }
 std::string value_of(int key, uint64_t version) {
   std::string value = fmt::format("{} {} ", key, version);
-  value.resize(100 + (key * 37 + version * 101) % 5'000, static_cast<char>('a' + version % 26));
+  value.resize(100 + (static_cast<uint64_t>(key) * 37 + version * 101) % 5'000, static_cast<char>('a' + version % 26));
   return value;
 }
 uint64_t version_of(int key, std::string_view value) {

@@ -132,10 +132,10 @@ TEST(RedisInvalidationLog, IsBoundedAndNeedsFewPermissions) {
   check_log_entries(config);
   const auto log = open_log(config).value();
   // Shortens the test: these entries stand for those of other hosts.
-  server.cli({"EVAL",
-              "for i = 10, 10999 do redis.call('XADD', KEYS[2], i .. '-0', 'e', '40000000000000001') end "
-              "redis.call('HSET', KEYS[1], 'head', 10999)",
-              "2", kLogKey, kLogStreamKey});
+  const char* const add_entries =
+      "for i = 10, 10999 do redis.call('XADD', KEYS[2], i .. '-0', 'e', '40000000000000001') end "
+      "redis.call('HSET', KEYS[1], 'head', 10999)";
+  server.cli({"EVAL", add_entries, "2", kLogKey, kLogStreamKey});
   EXPECT_EQ(append_to(*log, 1'000, LogEntryKind::mark, 1).entries.size(), 10'000U);
   EXPECT_EQ(poll_log(*log, 999), "gap 11000: i/7@11000");
   EXPECT_LE(std::stoi(server.cli({"XLEN", kLogStreamKey})), 10'100);
