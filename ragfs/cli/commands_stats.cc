@@ -54,7 +54,8 @@ Json summarize_status(const Json& before, const Json& now) {
 
 std::string rate_text(const Json& rate) {
   const auto value = rate.get<double>();
-  return value > 0 && value < 10 ? fmt::format("{:.1f}", value) : format_count(static_cast<uint64_t>(std::round(value)));
+  if (value > 0 && value < 10) return fmt::format("{:.1f}", value);
+  return format_count(static_cast<uint64_t>(std::round(value)));
 }
 
 std::string ratio_text(const Json& ratio) {
