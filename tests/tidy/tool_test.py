@@ -51,7 +51,7 @@ def units() -> list[Unit]:
         flags = tuple(word for word in words[1:] if word not in ("-o", output, "-c", entry["file"]))
         sources = tuple(name for name in source.compiled_by(entry) if name in unseen)
         if sources and "mutant" not in output:
-            found.append(Unit(re.sub(r"\W+", "_", output), sources, flags))
+            found.append(Unit(output.replace("/", "."), sources, flags))
             unseen -= set(sources)
     return found
 
