@@ -21,7 +21,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
 else()
   add_compile_options(-Wno-restrict)  # false positives in std::string (GCC bug 105651)
   add_compile_options(-Wno-subobject-linkage)  # false positives: GCC treats unity sources as headers
-  add_compile_options($<$<CONFIG:Debug>:-Wno-maybe-uninitialized>)  # false positives with -Og and sanitizers
+  add_compile_options(-Wno-maybe-uninitialized)  # false positives in std::expected, with -Og and with sanitizers
   # Run the compiler's garbage collector only above 1 GiB.
   add_compile_options(--param=ggc-min-heapsize=1048576)
 endif()

@@ -53,7 +53,9 @@ function(ragfs_library name folders)
   if(ARG_PROFILE STREQUAL "hot" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     # A hit calls a dozen small functions in several libraries.
     set_target_properties(ragfs_${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION_RELEASE ON)
-    target_link_options(ragfs_${name} INTERFACE $<$<CONFIG:Release>:-flto=auto>)
+    # At link time, GCC 12 warns about the unreachable short-string branch of std::string's copy constructor.
+    target_link_options(ragfs_${name} INTERFACE
+                        "$<$<CONFIG:Release>:-flto=auto;-Wno-stringop-overflow;-Wno-stringop-overread>")
   endif()
 endfunction()
 
