@@ -113,6 +113,10 @@ def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
         assert request("/api/v1/files?path=/warm/d3/39.md") == "needle\n" and not sent.of("GET", ".md")
 
 
+def is_listing(path: str) -> bool:
+    return path.rstrip("/") == "/tree"
+
+
 def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
     """Slow listings make the command take several steps. The names sort differently as paths and as components."""
     names = ["a/b/f", "a/b.md", "a/b-c/f", "a/c", "a.md", "a-b/.hidden", "z/f"]
@@ -124,9 +128,12 @@ def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
     config = tmp_path / "ragfs.yaml"
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts, "cache": {"max_file_size_bytes": 4096}}}))
     with serving("-c", config) as (_, request):
-        sent.hold = lambda _method, path: time.sleep(0.6 if path.rstrip("/") == "/tree" else 0)
+        # A step lasts 0.5 s after its first listing, or as long as that took. Each listing is slower than that.
+        began = time.monotonic()
+        sent.hold = lambda _method, path: time.sleep(is_listing(path) * (0.6 + time.monotonic() - began))
         step = json.loads(request("/api/v1/cache/warm", {"path": "/m/s3", "load": "listings"}))
         assert step["next_token"] and 0 < step["keys"] < len(names) and not sent.of("GET", ".md")
+        sent.hold = lambda _method, path: time.sleep(is_listing(path) * 0.6)
         ragfs("-c", config, "cache", "flush")
         report = ragfs_json("-c", config, "cache", "warm", "/m")
         assert (report["keys"], report["read"], report["skipped"]) == (2 * len(names), 2 * len(names), 2)
