@@ -51,6 +51,10 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options
     """Times one row on the servers of `group`. Those with default settings get less time: no target depends on them."""
     defaults = any(VARIANTS[name].defaults for name in group)
     in_parallel(row.prepare, group.values())
+    if (backend, row.kind) == ("local", "cold"):
+        for number in range(cold_rounds(backend, options)):
+            for server in group.values():
+                server.load_page_cache(row.target(number))
     if defaults:
         least = 1 if options.quick else 3
     else:

@@ -16,6 +16,7 @@ from paired import in_parallel
 from redis_server import RedisServer
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
+LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
 NO_SYNC = "python:\n  durability: none\n"
 
 
@@ -52,6 +53,11 @@ class BenchServer(Server):
         file.write_text(json.dumps(words))
         self.process.send_signal(signal.SIGUSR1)
         poll(lambda: self._is_ready() and not file.exists(), f"the command {words[0]}")
+
+    def load_page_cache(self, tree: str) -> None:
+        """Reads a local tree from outside the server. Upstream reads every file when it mounts, and we do not."""
+        for file in (self.folder / LOCAL_RESOURCES / tree).rglob("*.md"):
+            file.read_bytes()
 
 
 class Servers:
@@ -111,5 +117,5 @@ class Servers:
                 self._bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
         elif name != "floor":
             for tree in self._trees:
-                shutil.copytree(self._template, server.folder / "workspace/viking" / RESOURCES_PATH / tree)
+                shutil.copytree(self._template, server.folder / LOCAL_RESOURCES / tree)
         return server
