@@ -13,7 +13,6 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-import yaml
 
 from support import BUILD, ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
 
@@ -29,6 +28,8 @@ class Example:
     """A copy of the example, whose host names and paths are replaced with loopback ports and private directories."""
 
     def __init__(self, folder: Path, stack: contextlib.ExitStack):
+        import yaml  # not installed yet when the build lists the tests
+
         self.folder, self.stack = folder / "compose", stack
         shutil.copytree(ROOT / "deploy/compose", self.folder, ignore=shutil.ignore_patterns("secrets"))
         run([self.folder / "create_secrets.sh"])
