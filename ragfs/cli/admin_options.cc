@@ -27,9 +27,6 @@ std::string check_path_given(const std::string& path) { return path.empty() ? "m
 
 void add_cache_maintenance_commands(CLI::App& cache, Session& session, const AddSubcommand& add) {
   const auto values = std::make_shared<AdminArguments>();
-  add(cache, "new-epoch", "invalidate all cached objects, in all processes of the tree",
-      "examples:\n  ragfs -c ragfs.yaml cache new-epoch\nRun this after restoring a backup.",
-      [&session] { return run_cache_new_epoch(session); });
   auto* verify = add(cache, "verify", "compare cached objects with the backends",
                      "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
                      "exit code 1: some objects differed and have been invalidated",
@@ -70,7 +67,8 @@ void add_cache_commands(CLI::App& app, Session& session, const AddSubcommand& ad
       [&session] { return run_cache_switch(session, /*on=*/false); });
   add(cache, "on", "turn the cache on again; no stale data is served", "examples:\n  ragfs --root . cache on",
       [&session] { return run_cache_switch(session, /*on=*/true); });
-  add(cache, "flush", "invalidate all cached objects", "examples:\n  ragfs --root . cache flush",
+  add(cache, "flush", "invalidate all cached objects, in all processes of the tree",
+      "examples:\n  ragfs --root . cache flush\nRun this after restoring a backup.",
       [&session] { return run_cache_flush(session); });
   auto* invalidate =
       add(cache, "invalidate", "invalidate a file or subtree", "examples:\n  ragfs --root . cache invalidate /docs",

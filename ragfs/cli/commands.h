@@ -136,7 +136,6 @@ ExitCode run_cache_stats(Session& session);
 ExitCode run_cache_switch(Session& session, bool on);
 ExitCode run_cache_flush(Session& session);
 ExitCode run_cache_invalidate(Session& session, const std::string& path);
-ExitCode run_cache_new_epoch(Session& session);
 ExitCode run_cache_verify(Session& session, const std::string& path);
 ExitCode run_cache_top(Session& session, const std::string& path, size_t limit);
 ExitCode run_cache_warm(Session& session, const std::string& path);

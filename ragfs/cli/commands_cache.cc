@@ -172,10 +172,6 @@ ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
   return run_on_path(session, cache_command("invalidate", /*works_offline=*/true, print), raw_path);
 }
 
-ExitCode run_cache_new_epoch(Session& session) {
-  return run_admin_command(session, cache_command("new-epoch", /*works_offline=*/true), Json::object());
-}
-
 ExitCode run_cache_verify(Session& session, const std::string& raw_path) {
   AdminCommand command = cache_command("verify", /*works_offline=*/true, print_verify_report);
   command.exit_code = verify_exit_code;

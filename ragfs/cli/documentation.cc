@@ -36,7 +36,7 @@ constexpr const char* kCacheNote =
     "`stats`, `cache`, `disk` and `doctor` act on each local process that serves the selected tree: `ragfs serve`,\n"
     "`ragfs shell`, or the Python module in OpenViking. With `--server` they act on that server, and inside\n"
     "`ragfs shell` on the shell's own cache. If no process is running, they fail with exit code 6. The exceptions are\n"
-    "`doctor`, and `cache flush`, `invalidate`, `new-epoch`, `verify`, `top`, `warm` and `purge` on a cache that\n"
+    "`doctor`, and `cache flush`, `invalidate`, `verify`, `top`, `warm` and `purge` on a cache that\n"
     "outlives processes, such as Redis or a cache disk.\n";
 
 // Escapes hyphens, backslashes, and a leading dot or quote, which roff would interpret.

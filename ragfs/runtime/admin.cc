@@ -78,10 +78,6 @@ Result<Json> admin_flush(const AdminCall& call) {
   return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "cache is empty");
 }
 
-Result<Json> admin_new_epoch(const AdminCall& call) {
-  return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "started a new epoch");
-}
-
 Result<Json> admin_invalidate(const AdminCall& call) {
   const auto path = call.path();
   if (!path) return std::unexpected(path.error());
@@ -245,7 +241,6 @@ constexpr AdminOperation kAdminOperations[] = {
     {"cache/on", AdminKind::cache_command, admin_on},
     {"cache/off", AdminKind::cache_command, admin_off},
     {"cache/flush", AdminKind::cache_command, admin_flush},
-    {"cache/new-epoch", AdminKind::cache_command, admin_new_epoch},
     {"cache/invalidate", AdminKind::cache_command, admin_invalidate},
     {"cache/verify", AdminKind::cache_command, admin_verify},
     {"cache/warm", AdminKind::cache_command, admin_warm},

@@ -42,9 +42,8 @@ void add_admin_routes(Router& router) {
   add("status", Access::metrics, RunOn::loop);
   add("cache/stats", Access::metrics, RunOn::loop);
   add("disks", Access::admin, RunOn::loop);
-  for (const char* operation :
-       {"cache/top", "cache/on", "cache/off", "cache/flush", "cache/new-epoch", "cache/invalidate", "cache/verify",
-        "cache/warm", "cache/purge", "disks/drain", "disks/attach"}) {
+  for (const char* operation : {"cache/top", "cache/on", "cache/off", "cache/flush", "cache/invalidate", "cache/verify",
+                                "cache/warm", "cache/purge", "disks/drain", "disks/attach"}) {
     add(operation, Access::admin, RunOn::worker);
   }
 }

@@ -1038,16 +1038,6 @@ paths:
         '501': *error
         <<: *common_errors
 
-  /api/v1/cache/new-epoch:
-    post:
-      operationId: beginEpoch
-      summary: Invalidate all cached entries of the mounted trees, in every process that uses them.
-      <<: *needs_admin
-      responses:
-        '200': *message
-        '501': *error
-        <<: *common_errors
-
   /api/v1/cache/off:
     post:
       operationId: turnCacheOff
@@ -1071,7 +1061,7 @@ paths:
   /api/v1/cache/flush:
     post:
       operationId: flushCache
-      summary: Invalidate all cached entries, like /api/v1/cache/new-epoch.
+      summary: Invalidate all cached entries of the mounted trees, in every process that uses them.
       <<: *needs_admin
       responses:
         '200': *message

@@ -86,12 +86,12 @@ TEST_F(CacheCommands, FlushAndInvalidateMakeTheNextReadAMiss) {
   EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /other\ncat /d/f.md\n")["hits"], 1);
 }
 
-TEST_F(CacheCommands, NewEpochReportsItsEffect) {
-  const json stats = stats_after("cat /d/f.md\ncache new-epoch\ncat /d/f.md\n");
+TEST_F(CacheCommands, FlushReportsItsEffect) {
+  const json stats = stats_after("cat /d/f.md\ncache flush\ncat /d/f.md\n");
   EXPECT_EQ(stats["counters"]["new_epoch"], 1);
   EXPECT_EQ(stats["hits"], 0) << "the old object must be rejected";
-  EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "started a new epoch"));
-  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "no running process"));
+  EXPECT_TRUE(contains(shell("cache flush\n").out, "cache is empty"));
+  EXPECT_TRUE(contains(ragfs({"cache", "flush"}).err, "no running process"));
 }
 
 TEST_F(CacheCommands, VerifyComparesCacheWithBackend) {

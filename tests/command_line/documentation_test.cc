@@ -110,7 +110,6 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"cache on", ""},
       {"cache flush", ""},
       {"cache invalidate", "/d"},
-      {"cache new-epoch", ""},
       {"cache verify", ""},
       {"cache top", ""},
       {"cache warm", ""},

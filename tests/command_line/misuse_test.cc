@@ -39,7 +39,6 @@ const std::vector<CommandShape>& shapes() {
       {{"cache", "off"}, {}, 0},
       {{"cache", "flush"}, {}, 0},
       {{"cache", "invalidate"}, {"/f.md"}, 1},
-      {{"cache", "new-epoch"}, {}, 0},
       {{"cache", "verify"}, {}, 1},
       {{"cache", "top"}, {}, 1},
       {{"cache", "warm"}, {}, 1},

@@ -125,13 +125,12 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
         # The directory's listing has the file's old time, if it is cached.
         assert set(reply(*cache, "verify", code=NEGATIVE)["mismatched_paths"]) - {"/acme"} == {"/acme/f"}
         assert read(server, "/local/acme/f") == EDITED
-        for command in ("flush", "new-epoch"):
-            text = command.ljust(len(EDITED))
-            overwrite_unnoticed(server.data / "acme/f", text.encode())
-            reply(*cache, command)
-            assert wait_until(lambda: reply(*cache, "stats")["availability"] == "active")
-            assert reply(*cache, "warm")["read"] >= 1
-            assert is_hit("acme") and read(server, "/local/acme/f") == text
+        text = "flushed".ljust(len(EDITED))
+        overwrite_unnoticed(server.data / "acme/f", text.encode())
+        reply(*cache, "flush")
+        assert wait_until(lambda: reply(*cache, "stats")["availability"] == "active")
+        assert reply(*cache, "warm")["read"] >= 1
+        assert is_hit("acme") and read(server, "/local/acme/f") == text
 
         elsewhere = ragfs("--root", server.home / "disk", "cache", "stats")
         assert elsewhere.returncode == NO_PROCESS and f"(ragfs serve) serves {server.data}" in elsewhere.stderr
@@ -283,7 +282,7 @@ def test_server_option_needs_a_token_with_the_scope():
         assert reply("cache", "verify", **remote("admin"))["objects"] == 1
         assert ragfs("cache", "purge", "--account", "acme", **remote("metrics")).returncode == PERMISSION
         assert reply("cache", "purge", "--account", "acme", **remote("admin")) == {"erased": 1}
-        for command in ("off", "on", "flush", "new-epoch", "warm", "invalidate /local"):
+        for command in ("off", "on", "flush", "warm", "invalidate /local"):
             reply("cache", *command.split(), **remote("admin"))
         for command in ("stats", "doctor"):
             assert ragfs(command, **remote("read")).returncode == PERMISSION

@@ -22,7 +22,7 @@ def test_read_only_server_without_tokens_rejects_writes(settings, arguments):
                                      ("POST", "handles/open?path=/local/a&flags=65", None),
                                      ("POST", "handles/open?path=/local/b&flags=16", None),
                                      ("POST", "mount", {"fstype": "memfs", "path": "/local/a"}),
-                                     ("POST", "unmount", {"path": "/local"}), ("POST", "cache/new-epoch", None)):
+                                     ("POST", "unmount", {"path": "/local"}), ("POST", "cache/flush", None)):
             status, reply = server.json(method, f"/api/v1/{target}", body)
             assert status == 403 and "read-only" in reply["error"], target
         assert server.request("GET", "/api/v1/files?path=/local/a")[2] == b"a"
@@ -105,7 +105,7 @@ def replies(server, headers):
                  ("POST", "/api/v1/read_many", json.dumps({"paths": [file]})),
                  ("POST", "/api/v1/stat_many", json.dumps({"paths": [file]})),
                  ("POST", "/api/v1/context", json.dumps({"path": "/local/acme", "content": "x"})),
-                 ("POST", "/api/v1/cache/new-epoch", None)]
+                 ("POST", "/api/v1/cache/flush", None)]
     return b"".join(server.request(*request, headers)[2] for request in requests).decode()
 
 
@@ -136,7 +136,7 @@ def test_replies_hide_host_paths(tokens):
 def test_replies_hide_server_addresses(tokens, redis):
     cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"]}}}}'
     address = redis.url.removeprefix("redis://")
-    settings = "request_timeout_ms: 1000\n" + "tokens_env: TOKENS" * tokens  # new-epoch retries until the timeout
+    settings = "request_timeout_ms: 1000\n" + "tokens_env: TOKENS" * tokens  # a flush retries until the timeout
     with Server(settings, environment={"TOKENS": TOKENS}, cache=cache) as server:
         (server.data / "acme").mkdir()
         redis.kill()

@@ -37,7 +37,7 @@ ROUTES = {
         | PUT ~/handles/{id}/write | POST ~/handles/{id}/truncate""",
     "admin": """GET ~/mounts | POST ~/mount | POST ~/unmount | GET ~/plugins | POST ~/plugins/load
         | POST ~/plugins/unload | GET ~/cache/top | POST ~/cache/invalidate | POST ~/cache/warm
-        | POST ~/cache/new-epoch | GET ~/disks | POST ~/disks/drain | POST ~/disks/attach
+        | GET ~/disks | POST ~/disks/drain | POST ~/disks/attach
         | POST ~/cache/on | POST ~/cache/off | POST ~/cache/flush | POST ~/cache/verify | POST ~/cache/purge""",
     "metrics": "GET /metrics | GET ~/metrics | GET ~/cache/stats | GET ~/status",
 }

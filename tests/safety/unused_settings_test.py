@@ -159,7 +159,7 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
                  "tour --bypass-cache", "config check other.yaml", "stats --interval 2",
                  "cache stats --durability none"):
         assert ragfs("--root", tmp_path, *line.split()).returncode == USAGE, line
-    for line in ("off", "on", "flush", "invalidate /", "new-epoch", "verify", "warm", "purge --account a"):
+    for line in ("off", "on", "flush", "invalidate /", "verify", "warm", "purge --account a"):
         result = ragfs("--root", tmp_path, "cache", *line.split())
         assert result.returncode != 0 and "no running process" in result.stderr, line
     for arguments in (["write", "/f", "--from", ""], ["serve", "--tokens-file", ""], ["ls", "--root", ""]):
