@@ -319,7 +319,7 @@ std::vector<Field> cache_limit_fields() {
           .one_of({"off", "sample", "always"}),
       field("verify_sample", &CacheConfig::verify_sample)
           .help("Compare one in this many file hits with the backend. A mismatch is counted, and the backend's data is "
-                "served. 0: disabled. Does not apply with `revalidate_ms` or `shared`.")
+                "served. 0: disabled. Does not apply with `shared`.")
           .range(0, 1'000'000'000),
   };
 }
