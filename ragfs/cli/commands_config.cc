@@ -1,8 +1,10 @@
 // The `config` subcommands: check, show, schema and keys.
 #include <fmt/format.h>
 
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/features.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/url.h"
@@ -10,8 +12,34 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
 #include "ragfs/runtime/factories.h"
+#include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {
+namespace {
+
+// Loads the server's tokens and certificate, because `systemctl reload` must fail if the server rejects them.
+// A missing file is only a warning, since a configuration may be checked on a machine without its secrets.
+Result<void> check_server_credentials(Config& config) {
+  const auto can_check = [&](const std::string& key, const std::string& file) {
+    if (file.empty()) return false;
+    std::error_code ignored;
+    const auto type = std::filesystem::status(file, ignored).type();
+    if (type == std::filesystem::file_type::not_found) {
+      config.warnings.push_back(fmt::format("{}: {} does not exist; `serve` needs it", config.place(key), file));
+    }
+    return type != std::filesystem::file_type::not_found && type != std::filesystem::file_type::fifo;
+  };
+  ServerConfig present = config.server;
+  present.tokens_env.clear();  // the server has another environment
+  if (!can_check("server.tokens_file", present.tokens_file)) present.tokens_file.clear();
+  const bool has_certificate = can_check("server.tls_certificate_file", present.tls_certificate_file);
+  const bool has_key = can_check("server.tls_key_file", present.tls_key_file);
+  if (!has_certificate || !has_key) present.tls_certificate_file.clear();
+  if constexpr (feature::kServer.built) return server::HttpServer::check_credentials(present);
+  return {};
+}
+
+}  // namespace
 
 ExitCode run_config_check(Session& session, const std::string& file) {
   Console& console = session.console();
@@ -37,6 +65,9 @@ ExitCode run_config_check(Session& session, const std::string& file) {
   }
   if (const auto available = check_provider_available(config->cache); config->cache.enabled && !available) {
     return console.report("config check", available.error());
+  }
+  if (const auto loaded = check_server_credentials(*config); !loaded) {
+    return console.report("config check", loaded.error(), /*hint=*/"");
   }
   if (console.json()) {
     Json json = json_with_name("source", source);

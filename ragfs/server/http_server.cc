@@ -248,6 +248,12 @@ Result<void> HttpServer::check(Instance& instance, const ServerConfig& config) {
   return Impl(instance, config, "").listen(/*accepts=*/false);
 }
 
+Result<void> HttpServer::check_credentials(const ServerConfig& config) {
+  if (const auto tokens = TokenSet::load(config); !tokens) return std::unexpected(tokens.error());
+  if (const auto tls = make_tls(config); !tls) return std::unexpected(tls.error());
+  return {};
+}
+
 HttpServer::~HttpServer() { stop(Deadline::in_ms(0)); }
 
 std::string HttpServer::url() const {

@@ -22,6 +22,8 @@ class HttpServer {
   static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version);
   // Runs every step of start() that can fail, but accepts no connection. Errors: those of start().
   static Result<void> check(Instance& instance, const ServerConfig& config);
+  // Loads the tokens, the certificate and its key, as start() and reload() do. Errors: config.
+  static Result<void> check_credentials(const ServerConfig& config);
   // Calls stop() with no time to wait.
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;

@@ -24,8 +24,8 @@ def ragfs(tmp_path):
         config = tmp_path / "ragfs.yaml"
         config.write_text("".join(f"{name}: {json.dumps(section)}\n"
                                   for name, section in {"storage": {"agfs": agfs}, **sections}.items()))
-        return subprocess.run([*prefix, BUILD / "ragfs", "-c", config, command], capture_output=True, text=True,
-                              stdin=subprocess.DEVNULL, timeout=100, check=False)
+        return subprocess.run([*prefix, BUILD / "ragfs", "-c", config, *command.split()], capture_output=True,
+                              text=True, stdin=subprocess.DEVNULL, timeout=100, check=False)
 
     return run_command
 
@@ -59,6 +59,15 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
             serve, doctor = ragfs("serve", **sections), ragfs("doctor", **sections)
             assert serve.returncode != 0 and key in serve.stderr, serve
             assert doctor.returncode == serve.returncode and key in doctor.stdout.partition("FAIL")[2], doctor
+            assert "remove the existing path" not in serve.stderr
+
+    # `systemctl reload` relies on `config check`. That must also work on a machine without the secrets.
+    for key, file, code in (("tokens_file", "short", 3), ("tls_key_file", "b.key", 3), ("tokens_file", "missing", 0),
+                            ("tls_certificate_file", "missing", 0)):
+        check = ragfs("config check", server={**valid, key: file})
+        assert check.returncode == code and key in check.stderr, check
+    check = ragfs("config check", server=valid)
+    assert (check.returncode, check.stderr) == (0, "")
 
 
 def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
