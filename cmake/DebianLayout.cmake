@@ -24,7 +24,8 @@ endforeach()
 configure_file(${source}/CHANGELOG.md ${doc}/NEWS COPYONLY)
 string(TIMESTAMP date "%a, %d %b %Y %H:%M:%S +0000" UTC)
 file(WRITE ${doc}/changelog "ragfs (${CPACK_PACKAGE_VERSION}) unstable; urgency=medium\n\n"
-                            "  * NEWS.gz lists the changes.\n\n -- ${CPACK_PACKAGE_CONTACT}  ${date}\n")
+                            "  * NEWS.gz lists the changes.\n\n"
+                            " -- ${CPACK_DEBIAN_PACKAGE_MAINTAINER}  ${date}\n")
 execute_process(COMMAND gzip -9n ${doc}/NEWS ${doc}/changelog ${share}/man/man1/ragfs.1 COMMAND_ERROR_IS_FATAL ANY)
 
 # The modes must not depend on the umask of the build or of the checkout.

@@ -1,7 +1,22 @@
 # The Debian package (docs/getting-started/packages.md). `cpack` makes it from any complete build that has the server.
 
+# The maintainer is the person who builds the package. The field is mandatory, and the domain .invalid never exists.
+if(NOT CPACK_DEBIAN_PACKAGE_MAINTAINER)
+  set(maintainer_name "Unofficial build")
+  set(maintainer_address no-address@ragfs.invalid)
+  if("$ENV{DEBEMAIL}" MATCHES "^(.+) <(.+)>$")
+    set(maintainer_name "${CMAKE_MATCH_1}")
+    set(maintainer_address "${CMAKE_MATCH_2}")
+  elseif(NOT "$ENV{DEBEMAIL}" STREQUAL "")
+    set(maintainer_address "$ENV{DEBEMAIL}")
+  endif()
+  if(NOT "$ENV{DEBFULLNAME}" STREQUAL "")
+    set(maintainer_name "$ENV{DEBFULLNAME}")
+  endif()
+  set(CPACK_DEBIAN_PACKAGE_MAINTAINER "${maintainer_name} <${maintainer_address}>")
+endif()
+
 set(CPACK_GENERATOR DEB)
-set(CPACK_PACKAGE_CONTACT "RAGFS maintainers <maintainers@ragfs.example>" CACHE STRING "Maintainer of the package")
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "file system and cache for agent context databases")
 set(CPACK_DEBIAN_PACKAGE_DESCRIPTION "\
 RAGFS mounts local directories, S3 buckets and SQL databases into one tree,

@@ -2,6 +2,7 @@
 # Usage: scripts/build_packages.sh [deb] [wheel]     (default: both)
 #
 # Builds the Debian package and the wheel into build/packages/. PYTHON names the interpreter that the wheel is for.
+# DEBFULLNAME and DEBEMAIL name the maintainer of the Debian package.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 output=build/packages
@@ -18,12 +19,15 @@ build_wheel() {
   local tools=$scratch/tools/bin
   scripts/install_packages.sh build python packaging
   "${PYTHON:-python3}" -I -m venv "$scratch/tools"
-  "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf
+  "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf 'wheel>=0.45'
   CMAKE_BUILD_PARALLEL_LEVEL=$(scripts/build_jobs.sh) "$tools/pip" wheel --verbose --disable-pip-version-check \
     --no-deps --wheel-dir "$scratch" --config-settings=build-dir=build/wheel .
-  rm -f "$output"/*.whl
   # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on.
-  PATH=$tools:$PATH auditwheel repair --wheel-dir "$output" "$scratch"/*.whl
+  PATH=$tools:$PATH auditwheel repair --wheel-dir "$scratch/repaired" "$scratch"/*.whl
+  "$tools/wheel" unpack --dest "$scratch/unpacked" "$scratch"/repaired/*.whl
+  "$tools/python3" scripts/add_wheel_licenses.py "$scratch"/unpacked/*
+  rm -f "$output"/*.whl
+  "$tools/wheel" pack --dest-dir "$output" "$scratch"/unpacked/*  # also rewrites RECORD
 }
 
 (($#)) || set -- deb wheel

@@ -33,8 +33,18 @@ assert asyncio.run(ragfs_asyncio.AsyncClient(client).read("/local/note.md")) == 
 """
 
 
+def commands_of_page(word: str) -> list[str]:
+    """Returns the lines of the shell example in packages.md that contains `word`."""
+    page = (ROOT / "docs/getting-started/packages.md").read_text()
+    [example] = [text for text in re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if word in text]
+    return example.splitlines()
+
+
 class Debian:
-    """A private copy of a new system of this machine's release. `packages` appears in it as /packages."""
+    """A private copy of a new system of this machine's release.
+
+    `packages` appears in it as /packages, and as build/packages in the home directory of the user `me`.
+    """
 
     def __init__(self, folder: Path):
         self.root, self.init_pid = folder / "root", None
@@ -49,6 +59,8 @@ class Debian:
         run(["cp", "-a", original, self.root])
         self.packages = self.root / "packages"
         self.packages.mkdir()
+        (self.root / "home/me/build").mkdir()
+        (self.root / "home/me/build/packages").symlink_to("/packages")
         self.nspawn = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=pipe",
                        f"--directory={self.root}", f"--machine=ragfs-test-{os.getpid()}"]
 
@@ -98,16 +110,19 @@ def check_command_line(system: Debian) -> None:
     system.sh("ragfs --config /etc/ragfs/ragfs.yaml config check")
     assert "not found" not in system.sh("ldd $(dpkg --listfiles ragfs | grep -E '[.]so$|ragfs-engine-host$')")
     system.sh("cd /usr/share; ls man/man1/ragfs.1.gz bash-completion/completions/ragfs zsh/vendor-completions/_ragfs"
-              " fish/vendor_completions.d/ragfs.fish doc/ragfs/copyright")
+              " fish/vendor_completions.d/ragfs.fish doc/ragfs/copyright doc/ragfs/changelog.gz doc/ragfs/NEWS.gz")
 
 
 def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
+    build, install, enable, request_health = commands_of_page("systemctl")
+    assert build == "scripts/build_packages.sh"
     system = Debian(tmp_path)
     package = build_package("deb", system.packages)
     run(["lintian", "--fail-on=error,warning", package], timeout=1800)
     make_next_version(package, tmp_path / "next")
-    install = f"{APT} install /packages/{package.name}"
-    system.sh(f"rm /usr/sbin/policy-rc.d; {APT} update; {APT} install systemd curl; {install} --download-only")
+    (system.root / "etc/apt/apt.conf.d/90yes").write_text('APT::Get::Assume-Yes "true";\n')  # the user's answer
+    system.sh(f"rm /usr/sbin/policy-rc.d; {APT} update; {APT} install systemd")
+    system.sh(f"{install} --download-only", "me")  # the booted system has no network
 
     def service(name: str) -> str:
         return system.sh(f"systemctl show --value --property={name} ragfs").strip()
@@ -118,12 +133,13 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
 
     with system.started("--boot"):
         system.wait_for("systemctl is-active multi-user.target")
-        system.sh(install)
+        system.sh(install, "me")
         system.assert_has_no_compiler()
         check_command_line(system)
         assert (service("UnitFileState"), service("ActiveState")) == ("disabled", "inactive")
 
-        system.sh("sudo systemctl enable --now ragfs", "me")
+        system.sh(enable, "me")
+        assert "status" in json.loads(system.sh(request_health, "me"))
         system.wait_for(f"{CURL} http://127.0.0.1:8080/ready")
         system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
         assert read_note() == "kept"
@@ -167,8 +183,12 @@ def test_last_stage_of_the_dockerfile_runs_a_healthy_server(tmp_path):
     health_check = image["HEALTHCHECK"].removeprefix("CMD ")
 
     user, group = image["USER"].split(":")
-    with system.started("--", "setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups",
-                        *json.loads(image["ENTRYPOINT"]), *json.loads(image["CMD"])) as container:
+    entrypoint = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", *json.loads(image["ENTRYPOINT"])]
+    arguments = commands_of_page("docker run")[-1].partition(':/files:ro" ragfs ')[2]
+    system.sh("mkdir /files; touch /files/index.md")
+    assert "index.md" in system.sh(f"cd /; HOME={image['VOLUME']} {shlex.join(entrypoint)} {arguments}")
+
+    with system.started("--", *entrypoint, *json.loads(image["CMD"])) as container:
         system.wait_for(health_check, "me")
         system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
         os.kill(system.init_pid, signal.SIGTERM)  # as `docker stop` does
@@ -182,7 +202,8 @@ def test_wheel_needs_nothing_but_python(tmp_path):
     assert "manylinux" in wheel.name
     system.sh(f"{APT} update; {APT} install python3-venv")
     system.assert_has_no_compiler()
-    system.sh(f"python3 -m venv venv; venv/bin/pip install --no-index /packages/{wheel.name}; mkdir files", "me")
+    [install] = commands_of_page("pip install")
+    system.sh(f"python3 -m venv venv; . venv/bin/activate; export PIP_NO_INDEX=1; {install}; mkdir files", "me")
     system.sh(f"venv/bin/python3 -c {shlex.quote(USE_MODULE)}", "me")
     assert system.sh("venv/bin/ragfs --root files cat /note.md", "me") == "hello"
     system.sh("cd venv/lib/python3*/site-packages; ls ragfs_python-stubs/__init__.pyi ragfs_asyncio/py.typed", "me")

@@ -1,9 +1,13 @@
 """Tests that the wheel installs into OpenViking's environment, and that the module loads on the supported systems."""
 
+import base64
+import csv
+import hashlib
 import json
 import os
 import re
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -29,9 +33,27 @@ UBUNTU_22_04 = {"GLIBC": (2, 35), "GLIBCXX": (3, 4, 30), "CXXABI": (1, 3, 13), "
 SYSTEM_LIBRARIES = ("linux-vdso", "ld-linux", "libc.so", "libm.so", "libstdc++", "libgcc_s", "libresolv")
 
 
+def check_licences_and_record(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        files = {entry.filename: archive.read(entry) for entry in archive.infolist() if not entry.is_dir()}
+    metadata = "-".join(wheel.name.split("-")[:2]) + ".dist-info"
+    assert f"{metadata}/licenses/LICENSE" in files
+    folder = f"{metadata}/licenses/third-party"
+    packages = dict(re.findall(r"^(lib\S+) (\S+) \S+=\d\S*$", files[f"{folder}/README"].decode(), re.MULTILINE))
+    assert packages and set(packages) == {Path(name).name for name in files if ".libs/" in name}
+    for package in [*packages.values(), "libcli11-dev", "nlohmann-json3-dev", "pybind11-dev"]:
+        for licence in re.findall(rb"common-licenses/([\w.-]*\w)", files[f"{folder}/{package}.copyright"]):
+            assert f"{folder}/common-licenses/{licence.decode()}" in files, package
+
+    record = {name: digest for name, digest, _ in csv.reader(files.pop(f"{metadata}/RECORD").decode().splitlines())}
+    for name, data in files.items():
+        assert record[name] == "sha256=" + base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
+
+
 @pytest.mark.full
 def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tmp_path):
     wheel = build_package("wheel", tmp_path)
+    check_licences_and_record(wheel)
     environment = Environment(tmp_path / "venv")
     bundled, programs = environment.module, environment.python.parent
     script = environment.server_program.read_text()
