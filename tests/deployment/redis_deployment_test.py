@@ -124,6 +124,15 @@ def test_the_documented_permissions_suffice_for_queues_and_locks(redis):
     assert redis.cli("ACL", "LOG") == ""
 
 
+@pytest.mark.parametrize("use, file", [("queues", "backends/queue/redis_queue_store.cc"),
+                                       ("path locks", "locks/redis/redis_lease_store.cc"),
+                                       ("the invalidation log", "coordination/redis/redis_log.cc")])
+def test_the_permissions_of_each_use_cover_its_scripts(use, file):
+    commands = re.findall(r"redis\.call\('(\w+)'", (ROOT / "ragfs" / file).read_text())
+    allowed = documented_acl("everything") + documented_acl(use)
+    assert commands and not [name for name in commands if f"+{name.lower()}" not in allowed]
+
+
 @pytest.mark.parametrize("access", ["administrator", "acl", "proxy"])
 @pytest.mark.parametrize("setting", ["proto-max-bulk-len", "client-query-buffer-limit"])
 def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, setting, access):
