@@ -193,7 +193,11 @@ struct RedisSection {
 struct CoordinationSection {
   // The server of the invalidation log. Only the fields that describe a connection are used. Without endpoints,
   // CacheConfig::redis is used if the provider is redis.
-  RedisSection redis{.endpoints = {}};
+  RedisSection redis = [] {  // a designated initializer would warn in programs that use -Wextra
+    RedisSection section;
+    section.endpoints.clear();
+    return section;
+  }();
   int64_t read_lease_ms = 10;
   bool single_host = false;  // cache fully even if the backend cannot store the epoch record
 };
