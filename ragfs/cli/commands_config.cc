@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/features.h"
+#include "ragfs/base/secret_file.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/url.h"
@@ -12,6 +13,7 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
 #include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/private_files.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::cli {
@@ -22,13 +24,13 @@ namespace {
 Result<void> check_server_credentials(Config& config) {
   const auto can_check = [&](const std::string& key, const std::string& file) {
     if (file.empty()) return false;
-    std::error_code ignored;
-    const auto type = std::filesystem::status(file, ignored).type();
-    if (type == std::filesystem::file_type::not_found) {
+    std::error_code error;
+    if (!std::filesystem::exists(file, error) && !error) {
       config.warnings.push_back(fmt::format("{}: {} does not exist; `serve` needs it", config.place(key), file));
     }
-    return type != std::filesystem::file_type::not_found && type != std::filesystem::file_type::fifo;
+    return error || can_read_again(file);  // loading reports the error
   };
+  if (auto apart = check_secrets_not_served(config); !apart) return apart;
   ServerConfig present = config.server;
   present.tokens_env.clear();  // the server has another environment
   if (!can_check("server.tokens_file", present.tokens_file)) present.tokens_file.clear();

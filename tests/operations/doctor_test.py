@@ -63,7 +63,7 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
 
     # `systemctl reload` relies on `config check`. That must also work on a machine without the secrets.
     for key, file, code in (("tokens_file", "short", 3), ("tls_key_file", "b.key", 3), ("tokens_file", "missing", 0),
-                            ("tls_certificate_file", "missing", 0)):
+                            ("tokens_file", "tree/tokens", 3), ("tls_certificate_file", "missing", 0)):
         check = ragfs("config check", server={**valid, key: file})
         assert check.returncode == code and key in check.stderr, check
     check = ragfs("config check", server=valid)
