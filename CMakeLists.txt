@@ -12,6 +12,13 @@ if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Build type" FORCE)
 endif()
 
+if(RAGFS_WHEEL)  # pip sets no limit, and Ninja's default can exhaust the memory
+  execute_process(COMMAND bash ${PROJECT_SOURCE_DIR}/scripts/build_jobs.sh OUTPUT_VARIABLE jobs
+                  OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
+  set_property(GLOBAL APPEND PROPERTY JOB_POOLS compile=${jobs})
+  set(CMAKE_JOB_POOL_COMPILE compile)
+endif()
+
 include(GNUInstallDirs)
 set(RAGFS_PLUGIN_DIR ${CMAKE_INSTALL_LIBDIR}/ragfs)
 

@@ -20,8 +20,8 @@ build_wheel() {
   scripts/install_packages.sh build python packaging
   "${PYTHON:-python3}" -I -m venv "$scratch/tools"
   "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf 'wheel>=0.45'
-  CMAKE_BUILD_PARALLEL_LEVEL=$(scripts/build_jobs.sh) "$tools/pip" wheel --verbose --disable-pip-version-check \
-    --no-deps --wheel-dir "$scratch" --config-settings=build-dir=build/wheel .
+  "$tools/pip" wheel --verbose --disable-pip-version-check --no-deps --wheel-dir "$scratch" \
+    --config-settings=build-dir=build/wheel .
   # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on.
   PATH=$tools:$PATH auditwheel repair --wheel-dir "$scratch/repaired" "$scratch"/*.whl
   "$tools/wheel" unpack --dest "$scratch/unpacked" "$scratch"/repaired/*.whl
