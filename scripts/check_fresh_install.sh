@@ -60,6 +60,7 @@ for suite in "$@"; do
   echo "$suite: creating the root (log: $logs/$suite-root.log)"
   create_root > "$logs/$suite-root.log" 2>&1
   check run ./run --exit
+  [ -x "$root/home/me/ragfs/build/release/ragfs" ] || continue
   # The examples come before ./test, whose packages would hide a missing one.
   pages=docs/getting-started
   check readme python3 tests/docs/pages.py README.md $pages/{openviking,install}.md

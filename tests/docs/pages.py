@@ -41,7 +41,8 @@ def blocks(page: Path) -> list[Block]:
 
 
 def script_of(examples: list[Block], is_skipped) -> str:
-    lines = ["set -e -o pipefail", "exec 2>&1"]
+    lines = ["set -e -o pipefail", "exec 2>&1",
+             "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT"]  # after a failure, a server would keep the pipe open
     for block in examples:
         if block.language == "python":
             lines.append(f"python3 - << 'END_OF_PYTHON'\n{block.text}END_OF_PYTHON")
@@ -60,7 +61,7 @@ def check_output(place: str, expected: str, output: str) -> None:
         position = found.end()
 
 
-def follow(page: Path, folder: Path, is_skipped, variables: dict[str, str], timeout_s: float | None = 500) -> None:
+def follow(page: Path, folder: Path, is_skipped, variables: dict[str, str], timeout_s: float = 500) -> None:
     """Runs the page in `folder` with exactly these variables. Fails if a command fails or prints something else.
 
     The default ports are replaced with free ones, and OpenAI with a stand-in on loopback.
@@ -94,7 +95,7 @@ def main() -> None:
 
     for name in sys.argv[1:]:
         print(f"Following {name}", flush=True)
-        follow(ROOT / name, ROOT, is_repeated, dict(os.environ), timeout_s=None)
+        follow(ROOT / name, ROOT, is_repeated, dict(os.environ), timeout_s=7200)
     print(f"followed {len(sys.argv) - 1} pages")
 
 
