@@ -27,7 +27,11 @@ def dpkg_query(*arguments: str) -> str:
 
 
 def packages_of(libraries: list[str]) -> dict[str, str]:
-    """Maps libraries to "package:architecture". auditwheel renames libNAME.so.1 to libNAME-SHA256_PREFIX.so.1."""
+    """Maps libraries to "package:architecture".
+
+    auditwheel renames libNAME.so.1 to libNAME-SHA256_PREFIX.so.1. So this searches for the original names, and then
+    uses the hash to identify the exact file.
+    """
     patterns = ["*/" + re.sub(r"-[0-9a-f]{8}\.", ".", name, count=1) for name in libraries]
     packages = {}
     for package, file in re.findall(r"^(\S+): (/.*)", dpkg_query("--search", *patterns), re.MULTILINE):
