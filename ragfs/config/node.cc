@@ -222,6 +222,7 @@ Result<std::string> read_config_text(const std::string& file) {
   };
   if (fd < 0) return read_error(errno);
   const OwnedFd closer(PosixFiles::system(), fd);
+  if (::fcntl(fd, F_SETFL, 0) != 0) return read_error(errno);  // but wait for a writer that has the pipe open
   std::string text;
   char buffer[65536];
   while (text.size() <= kMaxConfigBytes) {

@@ -70,6 +70,11 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
     assert (check.returncode, check.stderr) == (0, "")
 
 
+def test_a_configuration_may_come_from_a_slow_pipe(tmp_path):
+    config = "storage: {agfs: {mounts: [{path: /, type: memfs}]}}"
+    run(["sh", "-c", '(sleep 1; echo "$1") | "$0" -c /dev/stdin doctor', BUILD / "ragfs", config], cwd=tmp_path)
+
+
 def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
     (tmp_path / "tree/cache").mkdir()
     (tmp_path / "link").symlink_to("tree/cache")
