@@ -416,7 +416,10 @@ TEST_F(CaseB14, CompletesShortTransfers) {
 
 // With RAGFS_TEST_FULL, the file exceeds the 2 GiB that one system call can transfer. Otherwise it has 64 MiB.
 TEST_F(CaseB14, TransfersLargeFile) {
-  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  // ThreadSanitizer would need more than 20 GiB of memory for the full size.
+  const char* const sanitizer = std::getenv("RAGFS_TEST_SANITIZER");
+  const bool is_tsan = sanitizer != nullptr && std::string_view(sanitizer) == "tsan";
+  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr && !is_tsan;
   const uint64_t size = (full ? 2ULL << 30 : 64ULL << 20) + 12'345;
   std::string content(size, 'x');
   content.back() = 'E';
