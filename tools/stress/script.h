@@ -54,7 +54,7 @@ enum class StepKind : uint8_t {
   drain,                    // wait until no invalidation is pending
   sweep,                    // erase all entries that invalidation records cover
   apply_delayed_writes,     // apply the provider's delayed writes
-  apply_delayed_mutations,  // apply the backend's delayed mutations
+  apply_delayed_mutations,  // apply the backend's delayed mutations; those of earlier runs only with two_nodes
   fail_over,                // switch to a replica that lacks the last `number` writes
   lose_writes,              // like fail_over, but roll back only file entries
   resurrect,                // restore the entries that existed `number` writes ago

@@ -303,6 +303,9 @@ void Simulation::start_process(const ScriptRun& run) {
   if (script_.has(Trait::two_nodes)) {
     if (!log_) log_ = std::make_shared<SharedLog>();  // it outlives the run, as if a third node kept it
     nodes_.push_back(start_node(run));
+  } else {
+    // The log ended with the previous process. A call that lands after that is an outside change, and may be seen late.
+    backend_->cancel_delayed();
   }
   nodes_.push_back(start_node(run));
   scheduler_.set_new_thread_priority(std::nullopt);
