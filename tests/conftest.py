@@ -9,6 +9,8 @@ import pytest
 from redis_server import RedisServer
 
 LABEL_MARKERS = ("integration", "full", "serial", "tsan")
+# A plain ./test does not install these servers, but a developer's machine may have them.
+INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql"}
 
 
 def pytest_addoption(parser):
@@ -26,8 +28,10 @@ def pytest_collection_finish(session):
         name = f"{folder}.{item.path.stem.removesuffix('_test')}.{case}"
         if name in lines:
             raise pytest.UsageError(f"{item.nodeid}: the CTest name {name} is already in use")
-        labels = ";".join([folder, *filter(item.get_closest_marker, LABEL_MARKERS)])
-        lines[name] = f'ragfs_pytest([=[{name}]=] [=[{item.nodeid}]=] "{labels}")\n'
+        labels = [folder, *filter(item.get_closest_marker, LABEL_MARKERS)]
+        if INTEGRATION_FIXTURES.intersection(item.fixturenames) and not {"integration", "full"}.intersection(labels):
+            raise pytest.UsageError(f"{item.nodeid} uses a server that ./test does not install; mark it as integration")
+        lines[name] = f'ragfs_pytest([=[{name}]=] [=[{item.nodeid}]=] "{";".join(labels)}")\n'
     Path(file).write_text("".join(lines.values()))
 
 

@@ -67,6 +67,7 @@ def test_redis_password_and_certificates(redis, tmp_path):
         expect_caching("with_damaged_files")
 
 
+@pytest.mark.integration
 def test_postgresql_password(postgresql, tmp_path):  # noqa: F811
     def execute(*statements: str) -> None:
         run([max(Path("/usr/lib/postgresql").glob("*/bin")) / "psql", "-h", "127.0.0.1", "-p", str(postgresql["port"]),

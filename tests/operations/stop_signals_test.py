@@ -1,6 +1,7 @@
 """After Ctrl-C or SIGTERM, a command cleans up and dies by the signal."""
 
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -24,7 +25,9 @@ def stop(arguments: list, is_busy, number: int) -> str:
             errors = process.communicate(timeout=120)[1]
         finally:
             process.kill()
-    assert process.returncode == -number and "timeout" not in errors, (arguments, process.returncode, errors)
+    # On a busy machine, the log reports the cancelled call as slow, with the result "timeout".
+    messages = re.sub(r".* action=slow_operation .*", "", errors)
+    assert process.returncode == -number and "timeout" not in messages, (arguments, process.returncode, errors)
     return errors
 
 
