@@ -18,6 +18,7 @@
 #include "ragfs/cli/text.h"
 #include "ragfs/cli/tree_copy.h"
 #include "ragfs/cli/url.h"
+#include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::cli {
@@ -34,13 +35,14 @@ bool is_large(const CopyEntry& file) { return file.info.size > kCopyBatchBytes; 
 // The tree cannot store the source's modification time, so only the content shows that a file is finished.
 class Importer final : public Copier {
  public:
-  Importer(Instance& instance, const Context& context, const HostDirectory& host)
-      : instance_(instance), fs_(instance.fs()), context_(context), host_(host) {}
+  Importer(Instance& instance, const Context& context, const HostDirectory& host, PathView target)
+      : instance_(instance), fs_(instance.fs()), context_(context), host_(host), target_(target) {}
 
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
 
-  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& info) override {
+  std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
     if (info.kind == FileKind::other) return "it is a symlink, a special file or the tree's own database";
+    if (is_obsolete_guard_file(path, info)) return "it only marks the source as unencrypted";
     return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
   }
 
@@ -95,6 +97,15 @@ class Importer final : public Copier {
     return CopiedFile{.bytes = written->bytes};
   }
 
+  // An encrypted mount keeps its own guard file in its root, and rejects the empty one of unencrypted storage.
+  bool is_obsolete_guard_file(PathView source, const FileInfo& info) const {
+    if (instance_.keys() == nullptr || info.name != kStorageGuardName || info.is_dir() || info.size != 0) return false;
+    const Result<Path> dir = Path::parse(fmt::format("{}{}", target_.text(), source.parent().text()));
+    if (!dir) return false;
+    const Result<Mount> mount = instance_.table().mount_of(*dir);
+    return mount && mount->path == *dir;
+  }
+
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
     const Result<DataSource> source = host_.open_source(file.from);
     if (!source) return std::unexpected(source.error());
@@ -114,6 +125,7 @@ class Importer final : public Copier {
   FileSystem& fs_;
   const Context& context_;
   const HostDirectory& host_;
+  const Path target_;
 };
 
 // An exported file gets the modification time of its source. If only the sizes are equal, the content decides.
@@ -226,6 +238,16 @@ std::vector<std::string> database_files(const Config& config) {
   return files;
 }
 
+// Opening a mistyped SQLite file would create it, and an empty backup would be reported as a success.
+Result<void> check_databases_exist(const Config& config) {
+  for (const MountConfig& mount : config.mounts) {
+    const std::string& file = mount.sql.db_path;
+    if (file.empty() || !mount.is_persistent()) continue;
+    if (::access(file.c_str(), F_OK) != 0) return std::unexpected(error_from_errno(errno, file));
+  }
+  return {};
+}
+
 // Creates a missing target. Errors: invalid_argument.
 Result<std::unique_ptr<HostDirectory>> open_host_directory(Session& session, const Config& config, PathView path,
                                                            const std::string& directory, bool is_target) {
@@ -305,7 +327,7 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     } else if (const Result<void> created = instance.fs().ensure_parent_dirs(context, to, kDefaultDirMode); !created) {
       return report_path_error(session, "import", to, created.error());
     }
-    Importer importer(instance, context, **host);
+    Importer importer(instance, context, **host, to);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
     const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
@@ -313,11 +335,10 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
 }
 
 ExitCode run_export(Session& session, const TransferOptions& options) {
-  // Opening a mistyped SQLite file would create it, and an empty backup would be reported as a success.
-  if (!session.in_shell() && session.options().root.starts_with("sqlite:")) {
-    const Result<Config> config = session.load();
-    if (config && ::access(config->mounts.front().sql.db_path.c_str(), F_OK) != 0) {
-      return session.console().report("export", error_from_errno(errno, config->mounts.front().sql.db_path), "");
+  if (!session.in_shell()) {
+    const Result<Config> config = session.load();  // with_path() reports its error
+    if (const Result<void> found = config ? check_databases_exist(*config) : Result<void>(); !found) {
+      return session.console().report("export", found.error(), "check the path of the SQLite file");
     }
   }
   return with_path(session, "export", options.path, [&](Instance& instance, const Context& base, PathView from) {

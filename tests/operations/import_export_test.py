@@ -67,6 +67,30 @@ def test_mariadb(tmp_path, mariadb):
     check_round_trip(tmp_path, database_url("mysql", mariadb))
 
 
+def test_export_rejects_a_missing_sqlite_file_of_the_configuration(tmp_path):
+    (tmp_path / "ragfs.yaml").write_text("""storage: {agfs: {mounts: [
+        {path: /memory, type: sqlfs}, {path: /sql, type: sqlfs, sql: {db_path: tree.db}}]}}""")
+    assert "tree.db" in ragfs("export", "/sql", "backup", cwd=tmp_path, code=1).stderr
+    assert os.listdir(tmp_path) == ["ragfs.yaml"]
+    ragfs("write", "/sql/a", "content", cwd=tmp_path)
+    assert counts("export", "/sql", "backup", cwd=tmp_path) == (1, 0, 0, 0)
+
+
+@pytest.mark.parametrize(("mount", "source", "target"),
+                         [("/", "source/m", "/"), ("/m", "source/m", "/m"), ("/m", "source", "/")],
+                         ids=["root_mount", "into_the_mount", "above_the_mount"])
+def test_encrypted_mount_keeps_its_own_guard_file(tmp_path, monkeypatch, mount, source, target):
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    make_tree(tmp_path, {"tree": None, "source/m/backend_meta.json": b"", "source/m/sub/backend_meta.json": b""})
+    agfs = {"encryption": {"root_key_env": "ROOT_KEY"},
+            "mounts": [{"path": mount, "type": "localfs", "local_dir": "tree"}]}
+    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
+    assert counts("import", source, target, cwd=tmp_path) == (1, 0, 1, 0)
+    assert (tmp_path / "tree/sub/backend_meta.json").exists()
+    (tmp_path / "source/m/backend_meta.json").write_text("a user's data")
+    assert counts("import", source, target, cwd=tmp_path, code=USAGE) == (0, 1, 0, 1)
+
+
 def test_resumes_after_being_killed_within_a_file(tmp_path):
     source = make_tree(tmp_path / "source", {"a": b"first", "b": bytes(6 * MIB), "c": b"last"})
     tree, target = make_tree(tmp_path / "tree", {}), tmp_path / "target"
