@@ -16,6 +16,7 @@
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/clock.h"
+#include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/setting.h"
@@ -43,6 +44,20 @@ struct Actor {
   std::map<std::string, uint32_t, std::less<>> visits;
   bool suspended = false;
   bool finished = false;
+  int64_t step_began_ns = 0;
+};
+
+// A write that reached the backend after its intent may have expired. Readers no longer bypass the cache, so they may
+// get the old state until the write returns. The guarantee allows this, but the oracle does not.
+struct OverdueWrite {
+  size_t thread = 0;
+  uint64_t from = 0;         // the oracle's sequence number before the backend call
+  uint64_t to = UINT64_MAX;  // and after the write has returned
+
+  bool explains(const Violation& read) const {
+    const auto overlaps = [&](uint64_t sequence) { return from < sequence && sequence < to; };
+    return read.kind == "stale" && overlaps(read.start) && std::ranges::any_of(read.versions, overlaps, &Version::to);
+  }
 };
 
 struct Node {
@@ -145,6 +160,7 @@ class Simulation {
   std::shared_ptr<WatchedFileSystem> backend_;
   std::shared_ptr<SimulatedProvider> provider_;
   int64_t edits_expire_ns_ = 0;  // when reads must reflect the last external edit; 0 = none pending
+  std::vector<OverdueWrite> overdue_writes_;
 
   // State of the current run.
   const ScriptRun* current_run_ = nullptr;
@@ -169,6 +185,10 @@ Result<void> Simulation::create_backend_and_provider() {
   backend_->observe_all();
   backend_->set_plan([this](bool is_mutating) {
     const std::optional<Effect> effect = reach(is_mutating ? kChangePoint : kReadPoint);
+    if (is_mutating && current_actor != nullptr &&
+        scheduler_.monotonic_ns() - current_actor->step_began_ns >= kIntentTtlMs * kNsPerMs) {
+      overdue_writes_.push_back({.thread = current_actor->thread, .from = oracle_.now()});
+    }
     return killed_ ? WatchedFileSystem::Fault::fail_before : backend_fault(effect);
   });
   provider_ = std::make_shared<SimulatedProvider>([this](std::string_view point) { return reach(point); },
@@ -211,7 +231,9 @@ std::optional<Effect> Simulation::reach(std::string_view point) {
 
 void Simulation::record_violation(std::optional<Violation> violation) {
   if (killed_) return;  // a killed process returns no results
-  if (violation && !report_.violation) report_.violation = std::move(violation);
+  if (!violation || report_.violation) return;
+  const auto explains = [&](const OverdueWrite& write) { return write.explains(*violation); };
+  if (std::ranges::none_of(overdue_writes_, explains)) report_.violation = std::move(violation);
 }
 
 void Simulation::run_step(const Step& step, size_t reader) {
@@ -251,7 +273,11 @@ void Simulation::run_thread(Actor& actor, const std::vector<Step>& steps) {
     actor.visits.clear();
     (void)reach(kBeginPoint);
     expire_external_edits();
+    actor.step_began_ns = scheduler_.monotonic_ns();
     run_step(steps[actor.step], actor.thread);
+    for (OverdueWrite& write : overdue_writes_) {
+      if (write.thread == actor.thread && write.to == UINT64_MAX) write.to = oracle_.advance();
+    }
   }
   actor.finished = true;
 }
