@@ -12,7 +12,7 @@ from support import FULL, installed_tool
 pytestmark = pytest.mark.integration
 
 EXAMPLES = 200 if FULL else 8
-TIMEOUT_S = 1200
+TIMEOUT_S = 3600 if FULL else 1200
 TOKEN = "admin-token-0123456789"
 # These may return "not supported": syncHandle on memfs, and the others always.
 UNSUPPORTED = ("syncHandle", "symlink", "readlink", "loadPlugin", "unloadPlugin")
