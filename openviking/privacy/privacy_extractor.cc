@@ -114,9 +114,16 @@ class CredentialFinder {
     matches_.push_back({range, std::move(kind)});
   }
 
+  // Skips the character or escape sequence at `i`. JSON doubles the shell's backslashes, so there, as in upstream, any
+  // number of them escapes the next character. The result may exceed the size of the text.
+  size_t skip_character(size_t i, bool in_json) const {
+    if (in_json) return skip(text_, i, [](char32_t c) { return c == '\\'; }) + 1;
+    return i + (char_at(text_, i) == '\\' ? 2 : 1);
+  }
+
   // Returns the offset of `quote` from `i` on, or the size of the text. With `escapes`, a backslash hides a character.
-  size_t find_closing(Text quote, size_t i, bool escapes) const {
-    while (i < text_.size() && !text_.substr(i).starts_with(quote)) i += escapes && text_[i] == '\\' ? 2 : 1;
+  size_t find_closing(Text quote, size_t i, bool escapes, bool in_json = false) const {
+    while (i < text_.size() && !text_.substr(i).starts_with(quote)) i = escapes ? skip_character(i, in_json) : i + 1;
     return std::min(i, text_.size());
   }
 
@@ -163,11 +170,10 @@ class CredentialFinder {
       i = end;
       if (value_start == 0 || !is_sensitive_name(name)) continue;
       Value value = value_at(value_start);
-      i = value.next;
       const size_t after_scheme = skip_scheme(text_, value.range.begin);
       if (after_scheme != value.range.begin && is_authorization(name)) value = value_at(after_scheme);
       add(value.range, to_snake_case(name));
-      i = std::max(i, value.next);
+      i = value.next;
     }
   }
 
@@ -196,10 +202,10 @@ class CredentialFinder {
     while (i < text_.size() && !ends_word(text_[i]) && !(in_json && text_[i] == '"')) {
       const Text quote = text_[i] == '\'' ? Text(U"'") : double_quote;
       if (!text_.substr(i).starts_with(quote)) {
-        i += text_[i] == '\\' ? 2 : 1;
+        i = skip_character(i, in_json);
         continue;
       }
-      const size_t close = find_closing(quote, i + quote.size(), /*escapes=*/quote == double_quote);
+      const size_t close = find_closing(quote, i + quote.size(), /*escapes=*/quote == double_quote, in_json);
       if (i == begin && close < text_.size()) first_quoted = Value{{i + quote.size(), close}, close + quote.size()};
       i = close + quote.size();
     }

@@ -35,7 +35,7 @@ for reference in ("{{ov_privacy:alice:key}}", "{{ ov_privacy:alice:key }}"):
     assert extract(reference, "password") == extract(f'token="{reference}"') == extract(f"--token {reference}") == []
 assert extract("```\n`\n```\nuse `token=abc`") == [(21, 24, "token")]
 # Texts that invite quadratic time.
-for part in ("-u.", "**a ", "token=[", "{{ov_privacy:", "`` ` ", "token=${", "```\n~~~\n"):
+for part in ("-u.", "**a ", "token=[", "{{ov_privacy:", "`` ` ", "token=${", "```\n~~~\n", 'Authorization:"Basic '):
     extract(part * 50_000)
 print("done")
 """
@@ -43,6 +43,21 @@ print("done")
 
 def test_references_and_delimiters_are_not_secrets():
     assert run_python("-c", CALLS) == "done"
+
+
+NESTED_QUOTING = r"""
+import ragfs_python
+def secrets(text):
+    return [text[begin:end] for begin, end, _ in ragfs_python.PrivacyExtractor().extract(text)]
+assert secrets("Authorization: 'Basic first token=second'") == ["first", "second"]
+assert secrets(r'{"command": "login --token \"one\\\" two\" --verbose"}') == [r'one\\\" two']
+assert secrets(r'{"command": "login --token \"one\"\\ two"}') == [r'\"one\"\\ two']
+print("done")
+"""
+
+
+def test_secrets_in_nested_quotes_are_found_whole():
+    assert run_python("-c", NESTED_QUOTING) == "done"
 
 
 COMMON_PREFIXES = r"""
