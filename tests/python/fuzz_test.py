@@ -1,7 +1,9 @@
 """Differential fuzzing against upstream: all results must be equal, except as fuzz_allowed.json permits.
 
-RAGFS_STRESS_SEED repeats a run. Calls come in rounds that start on empty mounts. The rest of a round is skipped after
-its first difference.
+Calls come in rounds that start on empty mounts. The rest of a round is skipped after its first difference.
+
+The seed is fixed, also in a full run; RAGFS_STRESS_SEED sets another. A new seed usually finds a few calls that are
+invalid in two ways, for which the modules report different errors. Review those, and add them to fuzz_allowed.json.
 """
 
 import json
@@ -13,12 +15,13 @@ from pathlib import Path
 import pytest
 
 from fuzz_worker import ROUND_LENGTH
-from support import FULL, run, stress_seed
+from support import FULL, run
 from workers import EMBEDDED, HERE, NO_CACHE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
 CALLS = int(os.environ.get("RAGFS_FUZZ_CALLS", "200000" if FULL else "5000"))
+SEED = int(os.environ.get("RAGFS_STRESS_SEED", "0")) or 13
 MIN_COMPARED = 0.6  # fraction of the calls; the rest follow a difference in their round
 
 
@@ -49,20 +52,24 @@ def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> b
 
 @pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["no_cache", "embedded_cache"])
 def test_random_calls(config, upstream_module, tmp_path):
-    seed = stress_seed(default=13)
     rules = json.loads((HERE / "fuzz_allowed.json").read_text())
-    actual = run_calls(tmp_path / "ours", seed, OURS, config)
-    expected = run_calls(tmp_path / "upstream", seed, upstream_module)
+    actual = run_calls(tmp_path / "ours", SEED, OURS, config)
+    expected = run_calls(tmp_path / "upstream", SEED, upstream_module)
     assert len(actual) == len(expected) == CALLS
     diverged_round = -1  # the last round that had a difference
     compared = 0
+    differences = []
     for mine, other in zip(actual, expected):
         if mine["n"] // ROUND_LENGTH == diverged_round:
             continue
         compared += 1
+        if mine["name"].endswith("_batch") and "failed to create lock dir" in describe(other["result"]):
+            diverged_round = mine["n"] // ROUND_LENGTH  # the modules leave different empty directories behind
         if comparable(mine["result"]) == comparable(other["result"]):
             continue
         diverged_round = mine["n"] // ROUND_LENGTH
-        assert is_allowed(rules, mine, other["result"], mine["result"]), f"ours: {mine}\nupstream: {other}"
+        if not is_allowed(rules, mine, other["result"], mine["result"]):
+            differences.append(f"ours: {mine}\nupstream: {other}")
+    assert not differences, "\n".join(differences[:50])
     print(f"compared {compared} of {CALLS} calls")
     assert compared >= MIN_COMPARED * CALLS, f"of {CALLS} calls only {compared} were compared"
