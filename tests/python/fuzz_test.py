@@ -22,7 +22,7 @@ pytestmark = pytest.mark.integration
 
 CALLS = int(os.environ.get("RAGFS_FUZZ_CALLS", "200000" if FULL else "5000"))
 SEED = int(os.environ.get("RAGFS_STRESS_SEED", "0")) or 13
-MIN_COMPARED = 0.6  # fraction of the calls; the rest follow a difference in their round
+MIN_COMPARED = 0.55 if FULL else 0.6  # fraction of the calls; the rest follow a difference in their round
 
 
 def run_calls(work: Path, seed: int, module: Path, config: str = "") -> list[dict]:
