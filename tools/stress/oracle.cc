@@ -169,20 +169,23 @@ std::optional<Violation> Oracle::check_with(size_t index, Aspect aspect, const M
   const TrackedPath& tracked = *paths_[index];
   MutexLock lock(tracked.mutex);
   const std::deque<Version>& history = tracked.history[static_cast<size_t>(aspect)];
-  bool before = false;
   bool after = false;
-  for (const Version& version : history) {
-    if (!match(version.state)) continue;
-    before = before || version.to <= start;
-    after = after || version.from > end;
-  }
   Violation violation;
+  for (const Version& version : history) {
+    if (version.to > start) {
+      after = after || match(version.state);
+    } else if (match(version.state)) {
+      violation.missed.assign(1, version.to);
+    } else if (!violation.missed.empty()) {
+      violation.missed.push_back(version.to);
+    }
+  }
   violation.path = tracked.path.text();
   violation.aspect = aspect;
   violation.start = start;
   violation.end = end;
   violation.seen = seen;
-  violation.kind = before ? "stale" : after ? "from the future" : "unknown version";
+  violation.kind = !violation.missed.empty() ? "stale" : after ? "from the future" : "unknown version";
   violation.versions.assign(history.begin(), history.end());
   return violation;
 }

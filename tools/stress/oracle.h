@@ -66,6 +66,7 @@ struct Violation {
   std::string seen;
   std::string kind;               // "stale", "from the future", "unknown version" or "unexpected error"
   std::vector<Version> versions;  // the retained history of the aspect, oldest first
+  std::vector<uint64_t> missed;   // if stale: the end of each change since the seen state, up to `start`
 
   std::string text() const;
 };

@@ -51,13 +51,8 @@ struct Actor {
 // get the old state until the write returns. The guarantee allows this, but the oracle does not.
 struct OverdueWrite {
   size_t thread = 0;
-  uint64_t from = 0;         // the oracle's sequence number before the backend call
-  uint64_t to = UINT64_MAX;  // and after the write has returned
-
-  bool explains(const Violation& read) const {
-    const auto overlaps = [&](uint64_t sequence) { return from < sequence && sequence < to; };
-    return read.kind == "stale" && overlaps(read.start) && std::ranges::any_of(read.versions, overlaps, &Version::to);
-  }
+  uint64_t applied = 0;            // the oracle's sequence number at the end of the backend's change
+  uint64_t returned = UINT64_MAX;  // and after the write has returned
 };
 
 struct Node {
@@ -184,12 +179,15 @@ Result<void> Simulation::create_backend_and_provider() {
   backend_ = std::make_shared<WatchedFileSystem>(files, oracle_, faults, 1);
   backend_->observe_all();
   backend_->set_plan([this](bool is_mutating) {
+    using Fault = WatchedFileSystem::Fault;
     const std::optional<Effect> effect = reach(is_mutating ? kChangePoint : kReadPoint);
-    if (is_mutating && current_actor != nullptr &&
+    const Fault fault = killed_ ? Fault::fail_before : backend_fault(effect);
+    if (is_mutating && (fault == Fault::none || fault == Fault::fail_after) && current_actor != nullptr &&
         scheduler_.monotonic_ns() - current_actor->step_began_ns >= kIntentTtlMs * kNsPerMs) {
-      overdue_writes_.push_back({.thread = current_actor->thread, .from = oracle_.now()});
+      // The change follows without a thread switch, and takes one sequence number for its start and one for its end.
+      overdue_writes_.push_back({.thread = current_actor->thread, .applied = oracle_.now() + 2});
     }
-    return killed_ ? WatchedFileSystem::Fault::fail_before : backend_fault(effect);
+    return fault;
   });
   provider_ = std::make_shared<SimulatedProvider>([this](std::string_view point) { return reach(point); },
                                                   capabilities_of(script_));
@@ -232,8 +230,12 @@ std::optional<Effect> Simulation::reach(std::string_view point) {
 void Simulation::record_violation(std::optional<Violation> violation) {
   if (killed_) return;  // a killed process returns no results
   if (!violation || report_.violation) return;
-  const auto explains = [&](const OverdueWrite& write) { return write.explains(*violation); };
-  if (std::ranges::none_of(overdue_writes_, explains)) report_.violation = std::move(violation);
+  const auto was_in_progress = [&](uint64_t change) {
+    const auto write = std::ranges::find(overdue_writes_, change, &OverdueWrite::applied);
+    return write != overdue_writes_.end() && violation->start < write->returned;
+  };
+  if (!violation->missed.empty() && std::ranges::all_of(violation->missed, was_in_progress)) return;
+  report_.violation = std::move(violation);
 }
 
 void Simulation::run_step(const Step& step, size_t reader) {
@@ -276,7 +278,7 @@ void Simulation::run_thread(Actor& actor, const std::vector<Step>& steps) {
     actor.step_began_ns = scheduler_.monotonic_ns();
     run_step(steps[actor.step], actor.thread);
     for (OverdueWrite& write : overdue_writes_) {
-      if (write.thread == actor.thread && write.to == UINT64_MAX) write.to = oracle_.advance();
+      if (write.thread == actor.thread && write.returned == UINT64_MAX) write.returned = oracle_.advance();
     }
   }
   actor.finished = true;
