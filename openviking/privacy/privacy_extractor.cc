@@ -114,9 +114,10 @@ class CredentialFinder {
     matches_.push_back({range, std::move(kind)});
   }
 
-  // Skips the character or escape sequence at `i`. JSON doubles the shell's backslashes, so there, as in upstream, any
-  // number of them escapes the next character. The result may exceed the size of the text.
+  // Skips the character or escape sequence at `i`. JSON doubles the shell's backslashes, so there four are a literal
+  // backslash, and fewer escape the next character. The result may exceed the size of the text.
   size_t skip_character(size_t i, bool in_json) const {
+    if (in_json && text_.substr(i).starts_with(UR"(\\\\)")) return i + 4;
     if (in_json) return skip(text_, i, [](char32_t c) { return c == '\\'; }) + 1;
     return i + (char_at(text_, i) == '\\' ? 2 : 1);
   }

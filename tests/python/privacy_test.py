@@ -52,6 +52,7 @@ def secrets(text):
 assert secrets("Authorization: 'Basic first token=second'") == ["first", "second"]
 assert secrets(r'{"command": "login --token \"one\\\" two\" --verbose"}') == [r'one\\\" two']
 assert secrets(r'{"command": "login --token \"one\"\\ two"}') == [r'\"one\"\\ two']
+assert secrets(r'{"command": "login --token \"one\\\\\" --password \"two three\""}') == [r"one\\\\", "two three"]
 print("done")
 """
 

@@ -48,6 +48,7 @@ extractor = ragfs_python.PrivacyExtractor()
 matcher = ragfs_python.PrivacyMatcher(REFERENCES)
 for number in range(int(sys.argv[2])):
     text = "".join(rng.choices(ALPHABETS[number % len(ALPHABETS)], k=rng.randint(1, 14)))
+    text = text.replace("\\" * 4, "")  # upstream does not recognize an escaped backslash in a JSON string
     prose = "".join(rng.choices(PROSE, k=rng.randint(0, 9)))
     name = "".join(rng.choices([*NAMES, "_", "-", "x", "aws", "root", "Token", *"\u212a\u0130"], k=rng.randint(1, 4)))
     value, field = "".join(rng.choices(FIELD_PARTS, k=rng.randint(0, 3))), rng.choice(FIELDS)
