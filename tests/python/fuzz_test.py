@@ -70,6 +70,6 @@ def test_random_calls(config, upstream_module, tmp_path):
         diverged_round = mine["n"] // ROUND_LENGTH
         if not is_allowed(rules, mine, other["result"], mine["result"]):
             differences.append(f"ours: {mine}\nupstream: {other}")
-    assert not differences, "\n".join(differences[:50])
+    assert not differences, "\n".join([f"RAGFS_STRESS_SEED={SEED}", *differences[:50]])
     print(f"compared {compared} of {CALLS} calls")
     assert compared >= MIN_COMPARED * CALLS, f"of {CALLS} calls only {compared} were compared"
