@@ -34,6 +34,8 @@ set(not_core "WithoutARule")
 # RTLD_DEEPBIND to keep its RE2 apart from ours, and AddressSanitizer forbids that flag.
 if(SANITIZE STREQUAL "thread")
   set(unsupported "Yuanrong|CaseC(07|08|11|13)|HttpAndEtcd")  # etcd comes with the SDK
+  # ThreadSanitizer cannot start threads in the child of a process that has several.
+  string(APPEND unsupported "|^recovery[.]Clients[.]ChildOf")
 elseif(SANITIZE)
   set(unsupported "YuanrongInProcess")
 endif()

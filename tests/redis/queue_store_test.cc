@@ -137,16 +137,18 @@ TEST_F(RedisQueueTest, CleanShutdownReleasesItsMessages) {
 }
 
 TEST_F(RedisQueueTest, RequeuesAMessageWhoseReplyWasLost) {
-  const auto main_store = store({.heartbeat_interval_ms = 20, .heartbeat_ttl_ms = 60'000, .lost_reply_secs = -1});
+  const auto main_store = store({.heartbeat_interval_ms = 20, .heartbeat_ttl_ms = 60'000, .lost_reply_secs = 3'600});
   ASSERT_TRUE(main_store->create("q"));
   ASSERT_TRUE(main_store->push("q", {random_uuid(), "m", 0}));
   ASSERT_EQ(await_message(*main_store), "m");
-  // Simulate a take() whose reply was lost.
+  // Backdate that delivery, and simulate an equally old take() whose reply was lost.
+  const std::string processing = "{s}:ov:queue:q:processing";
+  server_.cli({"ZADD", processing, "100", server_.cli({"ZRANGE", processing, "0", "-1"})});
   ASSERT_TRUE(server_.wait_for({"EXISTS", "{s}:ov:queue:recovery:leader"}, "1"));
   const std::string instance = server_.cli({"GET", "{s}:ov:queue:recovery:leader"});
   const QueueMessage lost = {random_uuid(), "lost", 0};
   server_.cli({"SET", "{s}:ov:queue:q:msg:" + lost.id, message_text(lost)});
-  server_.cli({"ZADD", "{s}:ov:queue:q:processing", "100", lost.id + "|" + instance});
+  server_.cli({"ZADD", processing, "100", lost.id + "|" + instance});
   EXPECT_EQ(await_message(*main_store), "lost");
   EXPECT_EQ(describe(main_store->take("q").value()), "none")
       << "the first message was received and must not be requeued";
