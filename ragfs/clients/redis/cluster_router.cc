@@ -93,7 +93,10 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, cons
   }
   MutexLock lock(mutex_);
   if (closed_) return closed_error();
-  if (to.slot < kSlots && !owners_.empty() && owners_[to.slot] == from.name()) owners_[to.slot] = target;
+  if (to.slot < kSlots && !owners_.empty() && owners_[to.slot] == from.name()) {
+    owners_[to.slot] = target;
+    primaries_.insert(target);
+  }
   stale_ = true;
   refresh_if_due_locked();
   return pool_locked(target);
@@ -109,7 +112,7 @@ Result<std::vector<std::shared_ptr<NodePool>>> ClusterRouter::primaries(Deadline
   MutexLock lock(mutex_);
   if (auto known = wait_for_map_locked(deadline); !known) return std::unexpected(known.error());
   std::vector<std::shared_ptr<NodePool>> out;
-  for (const std::string& address : std::set<std::string>(owners_.begin(), owners_.end())) {
+  for (const std::string& address : primaries_) {
     if (!address.empty()) out.push_back(pool_locked(address));
   }
   return out;
@@ -180,12 +183,13 @@ Result<SlotOwners> ClusterRouter::read_map() {
 }
 
 void ClusterRouter::publish(SlotOwners owners) {
+  std::set<std::string> addresses(owners.begin(), owners.end());
   {
     MutexLock lock(mutex_);
-    const std::set<std::string> in_use(owners.begin(), owners.end());
-    owners_ = std::move(owners);
+    owners_.swap(owners);  // the old map is freed outside the lock
+    primaries_ = std::move(addresses);
     for (auto at = pools_.begin(); at != pools_.end();) {
-      if (in_use.contains(at->first)) {
+      if (primaries_.contains(at->first)) {
         ++at;
         continue;
       }

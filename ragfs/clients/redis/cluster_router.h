@@ -7,6 +7,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -50,6 +51,8 @@ class ClusterRouter final : public Router {
   Mutex mutex_;
   CondVar refreshed_;
   SlotOwners owners_ RAGFS_GUARDED_BY(mutex_);
+  // The values that owners_ has had since the last refresh. Scanning all slots under the mutex would delay requests.
+  std::set<std::string> primaries_ RAGFS_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<NodePool>> pools_ RAGFS_GUARDED_BY(mutex_);
   std::vector<std::shared_ptr<NodePool>> retired_ RAGFS_GUARDED_BY(mutex_);  // pools of nodes without slots
   std::thread refresher_ RAGFS_GUARDED_BY(mutex_);
