@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
@@ -289,7 +290,7 @@ Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
     }
     ++in_use_;
     if (!free_.empty()) {
-      std::unique_ptr<HttpSession> session = std::move(free_.back());
+      std::unique_ptr<HttpSession> session = std::move(free_.back().session);
       free_.pop_back();
       return Lease(*this, std::move(session));
     }
@@ -299,8 +300,13 @@ Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
 
 void HttpSessionPool::release(std::unique_ptr<HttpSession> session) {
   session->cancel_all();
+  std::vector<IdleSession> expired;  // destroyed after the mutex is unlocked, because that closes sockets
   const MutexLock lock(mutex_);
-  free_.push_back(std::move(session));
+  const int64_t now_ns = clock_.monotonic_ns();
+  const auto first_kept = std::ranges::lower_bound(free_, now_ns, {}, &IdleSession::expires_ns);
+  std::move(free_.begin(), first_kept, std::back_inserter(expired));
+  free_.erase(free_.begin(), first_kept);
+  free_.push_back({std::move(session), now_ns + kMaxIdleMs * 1'000'000});
   --in_use_;
   freed_.notify_one();
 }

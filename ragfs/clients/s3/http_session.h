@@ -16,6 +16,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/s3/signature.h"
+#include "ragfs/clock.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 
@@ -91,11 +92,17 @@ class HttpSession {
 
 class HttpSessionPool {
  public:
+  // A session that was idle for longer is closed when the next lease ends, so that a burst does not hold descriptors
+  // forever. libcurl would not reuse its connections anyway (CURLOPT_MAXAGE_CONN is 118 s).
+  static constexpr int64_t kMaxIdleMs = 120'000;
+
   // Lends at most `max_sessions` sessions at a time. A child of fork() starts with an empty pool: abandon()
   // resets the members without destroying the sessions, whose connections still belong to the parent.
-  HttpSessionPool(HttpLimits limits, size_t max_sessions)
+  // `clock` must outlive the pool.
+  HttpSessionPool(HttpLimits limits, size_t max_sessions, const Clock& clock = Clock::system())
       : limits_(std::move(limits)),
         max_sessions_(max_sessions),
+        clock_(clock),
         fork_guard_([this] { abandon(&mutex_, &freed_, &in_use_, &free_); }) {}
 
   class Lease {
@@ -116,15 +123,21 @@ class HttpSessionPool {
   Result<Lease> acquire(Deadline deadline);
 
  private:
+  struct IdleSession {
+    std::unique_ptr<HttpSession> session;
+    int64_t expires_ns = 0;
+  };
+
   void release(std::unique_ptr<HttpSession> session);
 
   const HttpLimits limits_;
   const size_t max_sessions_;
+  const Clock& clock_;
   Mutex mutex_;
   CondVar freed_;
   size_t in_use_ RAGFS_GUARDED_BY(mutex_) = 0;
   // Used as a stack, because the most recently used session is the most likely to have open connections.
-  std::vector<std::unique_ptr<HttpSession>> free_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<IdleSession> free_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_;
 };
 
