@@ -240,7 +240,7 @@ struct GrepFilter {
 };
 
 struct GrepOptions {
-  std::string pattern;  // RE2 syntax
+  std::string pattern;  // a regular expression in ripgrep's syntax
   bool recursive = false;
   bool case_insensitive = false;
   std::optional<uint64_t> node_limit;   // maximum number of matches
