@@ -44,6 +44,8 @@ struct S3Section {
   int64_t max_parallel = 16;  // concurrent requests of one operation
   int64_t max_calls = 64;     // concurrent operations
   uint64_t part_bytes = 16ULL << 20;
+  std::string server_side_encryption;  // "AES256", "aws:kms" or "aws:kms:dsse"; "" = the bucket's default
+  std::string sse_kms_key_id;          // "" = the store's default key
   // Not in the file: secrets that a program passes directly. They override the fields above and are never printed.
   std::string given_secret_access_key;
   std::string given_session_token;
