@@ -105,7 +105,7 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
-  // Not in the file; localfs: watch the directories for changes made outside RAGFS. Too costly for a short command.
+  // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
   bool watch = true;
 
   // Returns whether the data is in a local directory, a database or a bucket.
@@ -278,6 +278,7 @@ struct CacheConfig {
   PrefetchSection prefetch;
   bool hot_keys = true;  // track the most frequently read objects
   bool warm_on_start = false;
+  int64_t scan_requests_per_minute = 60;  // S3 listings that revalidate entries in the background; 0 = off
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
   std::string verify_dram = "sample";  // checksum test of memory hits: off, sample, always
