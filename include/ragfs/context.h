@@ -46,6 +46,9 @@ inline int64_t Deadline::remaining_ns() const {
   return left > 0 ? left : 0;
 }
 
+class IntentLock;
+class LockExpiry;
+
 struct Context {
   // The caller's tenant; empty if there is none.
   std::string account;
@@ -73,6 +76,11 @@ struct Context {
 
   // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
   bool expects_absent = false;
+
+  // Set by the library for the duration of a mutation: the expiry of its path lock, and the lock that orders it among
+  // the mutations of other processes. Not owned. A wrapper passes them on; other callers leave them null.
+  const LockExpiry* lock_expiry = nullptr;
+  IntentLock* intent_lock = nullptr;
 
   // The caller has no use for a larger listing, so read_dir() may stop early and fail with too_large.
   uint32_t max_listing_entries = std::numeric_limits<uint32_t>::max();
