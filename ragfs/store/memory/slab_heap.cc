@@ -17,11 +17,8 @@ constexpr size_t kSpareShare = 256;       // up to 1/256 of a slab is left free 
 constexpr size_t kCacheLineBytes = 64;
 constexpr size_t kSmallSlabBytes = size_t{16} << 10;
 constexpr size_t kMaxSmallCellBytes = size_t{32} << 10;
-constexpr size_t kCommitStepBytes = kHugePageBytes;
 constexpr uint32_t kSlabsInTransit = 64;                // extra slabs for those that threads are moving between lists
 constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // huge pages start here, if the budget is at least twice this
-
-size_t round_up(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * unit; }
 
 // A slab is normally 1/kSlabsPerBudget of the budget (`fine`). A small budget gets larger slabs than that (`coarse`):
 // up to kSmallSlabBytes, as long as kMinSlabs of them fit. The result is a power of two from a page to a huge page.
@@ -39,7 +36,7 @@ Result<SlabHeap::Ref> SlabHeap::create(size_t budget_bytes, size_t max_cell_byte
   const size_t slab_bytes = pick_slab_bytes(budget_bytes);
   const size_t small_limit = std::min(slab_bytes / 4, kMaxSmallCellBytes);
   auto heap = std::unique_ptr<SlabHeap, Drop>(new SlabHeap(budget_bytes, slab_bytes, small_limit, max_cell_bytes));
-  if (auto done = heap->reserve_address_space(); !done) return std::unexpected(done.error());
+  if (auto done = heap->initialize_classes(); !done) return std::unexpected(done.error());
   return heap;
 }
 
@@ -50,12 +47,11 @@ SlabHeap::SlabHeap(size_t budget_bytes, size_t slab_bytes, size_t small_limit_by
       sizes_(small_limit_bytes, max_cell_bytes),
       classes_(std::make_unique<SizeClass[]>(sizes_.count())) {}
 
-Result<void> SlabHeap::reserve_address_space() {
+Result<void> SlabHeap::initialize_classes() {
   size_t small_classes = 0;
   while (small_classes < sizes_.count() && !sizes_.is_large(small_classes)) ++small_classes;
-  // Addresses never change class, so each small class needs enough of them for the whole budget.
+  // Addresses never change class, so each small class may need enough of them for the whole budget.
   slab_limit_ = static_cast<uint32_t>(small_classes * (budget_ / slab_bytes_ + kSlabsInTransit));
-  size_t total = round_up(size_t{slab_limit_} * slab_bytes_, kHugePageBytes);
   uint32_t records = slab_limit_;
   for (size_t i = 0; i < sizes_.count(); ++i) {
     SizeClass& size_class = classes_[i];
@@ -73,36 +69,32 @@ Result<void> SlabHeap::reserve_address_space() {
     size_class.span_limit = static_cast<uint32_t>(budget_ / std::max(size_class.cell_bytes / 2, kPageBytes));
     size_class.span_limit += kSlabsInTransit;
     size_class.first_span = records;
-    size_class.spans_offset = total;
+    size_class.spans = std::make_unique<GrowingRange>(std::max(size_class.cell_bytes, kHugePageBytes));
     records += size_class.span_limit;
-    total += round_up(size_class.span_limit * size_class.cell_bytes, kHugePageBytes);
   }
-  for (auto [range, bytes] : {std::pair{&range_, total}, std::pair{&records_, records * sizeof(Slab)}}) {
-    Result<VirtualRange> reserved = VirtualRange::reserve(bytes);
-    if (!reserved) return std::unexpected(reserved.error());
-    *range = std::move(*reserved);
-    range->advise(0, range->reserved_bytes(), PageSize::small);
-  }
+  Result<VirtualRange> reserved = VirtualRange::reserve(records * sizeof(Slab));
+  if (!reserved) return std::unexpected(reserved.error());
+  records_ = std::move(*reserved);
+  records_.advise(0, records_.reserved_bytes(), PageSize::small);
   if (!records_.commit(0, records_.reserved_bytes())) return fail(ErrorCode::full, "out of memory for slab metadata");
   return {};
 }
 
 size_t SlabHeap::offset_of(const SizeClass& size_class, uint32_t number) const noexcept {
   if (!size_class.large) return size_t{number} << slab_shift_;
-  return size_class.spans_offset + (number - size_class.first_span) * size_class.cell_bytes;
+  return (number - size_class.first_span) * size_class.cell_bytes;
 }
 
 char* SlabHeap::first_cell_of(const SizeClass& size_class, uint32_t number) const noexcept {
-  char* const begin = range_.base() + offset_of(size_class, number);
+  char* const begin = slabs_.address_of(offset_of(size_class, number));
   // Hash the number, because a class may own exactly every second or fourth slab.
   return begin + mix64(number) % (size_class.spare_lines + 1) * kCacheLineBytes;
 }
 
 uint32_t SlabHeap::number_of(const SizeClass& size_class, const Entry* entry) const noexcept {
-  const auto offset = static_cast<size_t>(reinterpret_cast<const char*>(entry) - range_.base());
-  if (!size_class.large) return static_cast<uint32_t>(offset >> slab_shift_);
+  if (!size_class.large) return static_cast<uint32_t>(slabs_.offset_of(entry) >> slab_shift_);
   const int span_shift = std::countr_zero(size_class.cell_bytes);  // the size of a span is a power of two
-  return size_class.first_span + static_cast<uint32_t>((offset - size_class.spans_offset) >> span_shift);
+  return size_class.first_span + static_cast<uint32_t>(size_class.spans->offset_of(entry) >> span_shift);
 }
 
 void SlabHeap::drop() noexcept {
@@ -131,9 +123,9 @@ void SlabHeap::release_pages(const SizeClass& size_class, uint32_t number, size_
   const size_t offset = offset_of(size_class, number);
   if (!size_class.large && slab_bytes_ < kHugePageBytes && offset >= kHugeFromBytes) {
     // Otherwise the kernel could make the pages resident again to form a huge page.
-    range_.advise(offset / kHugePageBytes * kHugePageBytes, kHugePageBytes, PageSize::small);
+    slabs_.advise(offset / kHugePageBytes * kHugePageBytes, kHugePageBytes, PageSize::small);
   }
-  range_.purge(offset + from_page * kPageBytes, pages * kPageBytes);
+  range_of(size_class).purge(offset + from_page * kPageBytes, pages * kPageBytes);
   uncharge(pages * kPageBytes);
 }
 
@@ -230,25 +222,15 @@ uint32_t SlabHeap::fresh_slab() {
   const MutexLock lock(fresh_mutex_);
   if (slabs_used_ >= slab_limit_) return kNone;
   const size_t needed = (size_t{slabs_used_} + 1) << slab_shift_;
-  if (needed > committed_) {
-    const size_t step = std::min(kCommitStepBytes, range_.reserved_bytes() - committed_);
-    if (!range_.commit(committed_, step)) return kNone;
-    if (committed_ >= kHugeFromBytes && budget_ >= 2 * kHugeFromBytes) range_.advise(committed_, step, PageSize::huge);
-    committed_ += step;
-  }
+  const bool huge = needed > kHugeFromBytes && budget_ >= 2 * kHugeFromBytes;
+  if (needed > slabs_.committed_bytes() && !slabs_.grow(huge ? PageSize::huge : PageSize::small)) return kNone;
   return slabs_used_++;
 }
 
 uint32_t SlabHeap::fresh_span(SizeClass& size_class) {
   if (size_class.spans_used >= size_class.span_limit) return kNone;
   const size_t needed = (size_t{size_class.spans_used} + 1) * size_class.cell_bytes;
-  if (needed > size_class.spans_committed) {
-    const size_t limit = size_class.span_limit * size_class.cell_bytes;
-    const size_t wanted = std::min(limit, round_up(needed, kCommitStepBytes));
-    const size_t step = wanted - size_class.spans_committed;
-    if (!range_.commit(size_class.spans_offset + size_class.spans_committed, step)) return kNone;
-    size_class.spans_committed = wanted;
-  }
+  if (needed > size_class.spans->committed_bytes() && !size_class.spans->grow(PageSize::small)) return kNone;
   return size_class.first_span + size_class.spans_used++;
 }
 
@@ -342,7 +324,7 @@ void* SlabHeap::allocate_large(SizeClass& size_class, size_t bytes) {
   info.resident_pages = std::max(pages, resident);
   info.used = 1;
   info.carved = 1;
-  return range_.base() + offset_of(size_class, number);
+  return size_class.spans->address_of(offset_of(size_class, number));
 }
 
 void SlabHeap::free_cell(SizeClass& size_class, Entry* entry) noexcept {

@@ -8,7 +8,7 @@
 // class, so nothing is ever unmapped or changes class, which lock-free readers rely on (entry.h). To reduce
 // fragmentation within a class, begin_drain() selects a sparsely used slab and MemoryTier moves its entries elsewhere.
 //
-// All slabs come from one address range so that they share huge pages, because TLB misses dominate the cost of a hit. A
+// All slabs come from one GrowingRange so that they share huge pages, because TLB misses dominate the cost of a hit. A
 // huge page makes 2 MiB resident at once, so the budget can be exceeded by at most one huge page. The first 32 MiB use
 // small pages, because that excess would be significant in a small heap. A huge page that contains a released slab also
 // reverts to small pages; otherwise the kernel could make the released pages resident again.
@@ -31,6 +31,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/error.h"
 #include "ragfs/store/memory/entry.h"
+#include "ragfs/store/memory/growing_range.h"
 #include "ragfs/store/memory/size_classes.h"
 #include "ragfs/store/memory/spin_lock.h"
 #include "ragfs/store/memory/virtual_range.h"
@@ -110,22 +111,23 @@ class SlabHeap {
     uint32_t spare_lines = 0;  // unused cache lines per slab, available for coloring
     uint32_t first_span = 0;   // large classes: the slab number of the first span
     uint32_t span_limit = 0;
-    size_t spans_offset = 0;  // large classes: the offset of the spans in range_
+    std::unique_ptr<GrowingRange> spans;  // large classes; grows under `lock`
     std::atomic<uint32_t> empty_slabs{0};
     std::atomic<size_t> fragmented{0};
     uint32_t spans_used RAGFS_GUARDED_BY(lock) = 0;
-    size_t spans_committed RAGFS_GUARDED_BY(lock) = 0;
     uint32_t heads[kListCount] RAGFS_GUARDED_BY(lock) = {kNone, kNone, kNone, kNone, kNone, kNone};
   };
 
   SlabHeap(size_t budget_bytes, size_t slab_bytes, size_t small_limit_bytes, size_t max_cell_bytes);
   ~SlabHeap() = default;
-  Result<void> reserve_address_space();
+  Result<void> initialize_classes();
   void drop() noexcept;
 
   SizeClass& class_for(size_t bytes) const noexcept { return classes_[sizes_.index_for(bytes)]; }
   // A slab's metadata is protected by the lock of its class.
   Slab& slab(uint32_t number) const noexcept { return reinterpret_cast<Slab*>(records_.base())[number]; }
+  GrowingRange& range_of(const SizeClass& size_class) noexcept { return size_class.large ? *size_class.spans : slabs_; }
+  // The offset of a slab or span in range_of().
   size_t offset_of(const SizeClass& size_class, uint32_t number) const noexcept;
   char* first_cell_of(const SizeClass& size_class, uint32_t number) const noexcept;
   uint32_t number_of(const SizeClass& size_class, const Entry* entry) const noexcept;
@@ -155,12 +157,11 @@ class SlabHeap {
   const size_t slab_bytes_;
   const uint32_t slab_shift_;
   const SizeClasses sizes_;
-  VirtualRange range_;    // slabs, then the spans of each large class
-  VirtualRange records_;  // one Slab per slab or span
+  GrowingRange slabs_{kHugePageBytes};  // of all small classes; grows under fresh_mutex_
+  VirtualRange records_;                // one Slab per slab or span
   uint32_t slab_limit_ = 0;
   Mutex fresh_mutex_;
   uint32_t slabs_used_ RAGFS_GUARDED_BY(fresh_mutex_) = 0;
-  size_t committed_ RAGFS_GUARDED_BY(fresh_mutex_) = 0;
   std::unique_ptr<SizeClass[]> classes_;
   std::atomic<size_t> resident_{0};
   std::atomic<size_t> empty_resident_{0};  // the part of resident_ in empty slabs
