@@ -161,6 +161,9 @@ class CacheProvider {
 
   // The local disks of this process, in the order of the configuration. Does no I/O. The default returns none.
   virtual std::vector<ProviderDisk> disks() const { return {}; }
+  // Copies these objects from memory to the local disks, and waits until they are written or the deadline has passed.
+  // Best effort. A bulk load calls it after each batch, so that it cannot outrun the disks. The default does nothing.
+  virtual void offload(std::span<const CacheKey> /*keys*/, Deadline /*deadline*/) {}
   // Takes a disk out of service. It accepts no new objects, and serves reads for another `grace_ms`. Returns when the
   // provider has no open file on it. A repeated call waits again, and can only shorten the grace period. A fenced or
   // absent disk can be drained too, and keeps its state.

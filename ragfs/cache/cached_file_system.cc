@@ -33,7 +33,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
               domain_->tiers().has_memory_tier(), read_ahead_.get()),
-      warmer_(mount_, domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
+      warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {}
 
 CachedFileSystem::~CachedFileSystem() = default;

@@ -146,8 +146,8 @@ class CachedFileSystem final : public FileSystem {
   }
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }
-  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only, WarmReport& report) {
-    return warmer_.warm_subtree(ctx, path, after, counts_only, report);
+  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, WarmPass pass, WarmReport& report) {
+    return warmer_.warm_subtree(ctx, path, after, pass, report);
   }
 
   // Loads the hot keys (the most frequently read entries) on the prefetch threads. No effect if prefetching is off.

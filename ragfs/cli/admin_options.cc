@@ -42,7 +42,7 @@ void add_cache_maintenance_commands(CLI::App& cache, Session& session, const Add
   auto* warm = add(cache, "warm", "load a subtree, or the most frequently read paths, into the cache",
                    "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct\n"
                    "Files that are too large for the cache or excluded from it are skipped. If the subtree is larger\n"
-                   "than the cache, only a part of it stays cached.",
+                   "than the cache, the command reports how many files are missing, and exits with 6.",
                    [&session, values] { return run_cache_warm(session, values->subtree); });
   warm->add_option("PATH", values->subtree, "file or subtree to load (default: the paths of `cache top`)")
       ->check(check_path_given, "");

@@ -1,6 +1,7 @@
 // The `cache` commands, which inspect and control the cache of running processes.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/admin_command.h"
@@ -94,10 +95,22 @@ void print_hot_keys(Console& console, const Json& result) {
   if (result.at("more") == true) console.warn("cache top", "output is truncated; raise --number");
 }
 
+void warn_of_missing(Console& console, const Json& report) {
+  if (count_in(report, "missing") == 0) return;
+  console.warn("cache warm", fmt::format("{} of them did not stay in the cache; enlarge it, or see `ragfs doctor`",
+                                         count_in(report, "missing")));
+}
+
+ExitCode warm_exit_code(const Json& report) {
+  if (count_in(report, "failed") != 0) return ExitCode::io;
+  return count_in(report, "missing") == 0 ? ExitCode::ok : ExitCode::cache;
+}
+
 void print_warm_report(Console& console, const Json& report) {
   console.line(fmt::format("{}: {} already cached, {} read, {} not found, {} failed",
                            format_quantity(count_in(report, "keys"), "hot key", "hot keys"), count_in(report, "cached"),
                            count_in(report, "read"), count_in(report, "not_found"), count_in(report, "failed")));
+  warn_of_missing(console, report);
 }
 
 void print_subtree_report(Console& console, const Json& report) {
@@ -105,6 +118,7 @@ void print_subtree_report(Console& console, const Json& report) {
                            format_quantity(count_in(report, "keys"), "file", "files"), count_in(report, "cached"),
                            count_in(report, "read"), format_bytes(count_in(report, "bytes")),
                            count_in(report, "not_found"), count_in(report, "failed"), count_in(report, "skipped")));
+  warn_of_missing(console, report);
 }
 
 // Calls cache/warm until its last step, and returns the sums of the counts.
@@ -123,8 +137,7 @@ Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline d
   }
 }
 
-Result<Json> warm_subtree_of(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
-  const StopSignals signals;  // so that the progress line is erased
+Result<Json> load_subtree(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
   Progress loading(console, "loading", 0);
   if (loading.enabled()) {  // the bar needs the total; the second pass finds the listings in the cache
     Progress listing(console, "listing", 0);
@@ -135,6 +148,32 @@ Result<Json> warm_subtree_of(Console& console, const AdminTarget& target, Json a
   }
   arguments["load"] = "subtree";
   return warm_in_steps(target, std::move(arguments), deadline, loading);
+}
+
+// Returns how many objects the target's cache can keep after this command. The memory of this process is lost then.
+uint64_t max_lasting_objects(Session& session, const AdminTarget& target) {
+  if (target.is_local_process() || session.in_shell() || !session.server_url().empty()) return UINT64_MAX;
+  const Instance& instance = **session.instance();  // already open, because it is the target
+  const auto disks = instance.disks();
+  if (!disks || instance.cache_report().provider != "embedded") return UINT64_MAX;
+  uint64_t objects = 0;
+  for (const ProviderDisk& disk : *disks) objects += disk.objects;
+  return objects;
+}
+
+// Later files can evict earlier ones, so only a second pass shows what has stayed in the cache.
+Result<Json> warm_subtree_of(Session& session, const AdminTarget& target, Json arguments, Deadline deadline) {
+  const StopSignals signals;  // so that the progress line is erased
+  Result<Json> report = load_subtree(session.console(), target, arguments, deadline);
+  if (!report) return report;
+  Progress checking(session.console(), "checking", count_in(*report, "keys"));
+  arguments["load"] = "check";
+  Result<Json> checked = warm_in_steps(target, std::move(arguments), deadline, checking);
+  if (!checked) return checked;
+  const uint64_t loaded = count_in(*report, "cached") + count_in(*report, "read");
+  const uint64_t kept = count_in(*checked, "keys") - count_in(*checked, "missing");
+  (*report)["missing"] = loaded - std::min({loaded, kept, max_lasting_objects(session, target)});
+  return report;
 }
 
 // Returns the command `cache NAME`, which calls the operation of that name.
@@ -185,11 +224,11 @@ ExitCode run_cache_top(Session& session, const std::string& raw_path, size_t lim
 
 ExitCode run_cache_warm(Session& session, const std::string& raw_path) {
   AdminCommand command = cache_command("warm", /*works_offline=*/true, print_warm_report);
-  command.exit_code = [](const Json& report) { return count_in(report, "failed") == 0 ? ExitCode::ok : ExitCode::io; };
+  command.exit_code = warm_exit_code;
   if (raw_path.empty()) return run_on_path(session, command, "/");
   command.print = print_subtree_report;
   command.call = [&](const AdminTarget& target, const Json& arguments, Deadline deadline) {
-    return warm_subtree_of(session.console(), target, arguments, deadline);
+    return warm_subtree_of(session, target, arguments, deadline);
   };
   return run_on_path(session, command, raw_path);
 }

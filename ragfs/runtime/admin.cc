@@ -120,11 +120,12 @@ Result<WarmReport> load_selected(const AdminCall& call) {
   if (!load) return std::unexpected(load.error());
   const auto token = call.arguments.contains("token") ? call.text("token") : Result<std::string>();
   if (!token) return std::unexpected(token.error());
-  if (*load == "subtree" || *load == "listings") {
-    return call.instance.warm_subtree(call.ctx, *path, *token, /*counts_only=*/*load == "listings");
-  }
-  if (*load != "hot_keys") return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree or listings");
-  if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree or listings");
+  if (*load == "subtree") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::load);
+  if (*load == "listings") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::count);
+  if (*load == "check") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::check);
+  if (*load != "hot_keys")
+    return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
+  if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
   return call.instance.warm_cache(call.ctx, *path);
 }
 
@@ -141,7 +142,7 @@ Result<Json> admin_warm(const AdminCall& call) {
   }
   return Json{{"keys", report->keys},       {"cached", report->cached},       {"read", report->read},
               {"bytes", report->bytes},     {"not_found", report->not_found}, {"failed", report->failed},
-              {"skipped", report->skipped}, {"next_token", report->next}};
+              {"missing", report->missing}, {"skipped", report->skipped},     {"next_token", report->next}};
 }
 
 Result<Json> admin_purge(const AdminCall& call) {

@@ -458,8 +458,7 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
 }
 
 // A token consists of the paths of a mount and of a file within it, in hexadecimal and separated by a hyphen.
-Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token,
-                                            bool counts_only) {
+Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
   WarmReport report;
   Result<void> found = fail_at(ErrorCode::not_found, path);
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
@@ -468,8 +467,7 @@ Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, s
     const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
     if (!PathView::is_normal(after)) return {};
     token = {};
-    auto warmed =
-        mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), counts_only, report);
+    auto warmed = mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), pass, report);
     if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
     found = {};
     if (!report.next.empty()) report.next = prefix + to_hex(report.next);

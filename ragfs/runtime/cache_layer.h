@@ -130,7 +130,7 @@ class CacheLayer {
   Result<VerifyReport> verify(const Context& ctx, PathView path);
   std::vector<HotKey> hot_keys(PathView path, size_t limit);
   Result<WarmReport> warm(const Context& ctx, PathView path);
-  Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, bool counts_only);
+  Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass);
   Result<uint64_t> purge(std::string_view account, Deadline deadline);
   Result<std::vector<ProviderDisk>> disks() const;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);

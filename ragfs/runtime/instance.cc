@@ -284,9 +284,9 @@ Result<WarmReport> Instance::warm_cache(const Context& ctx, PathView path) {
   return cache()->warm(ctx, path);
 }
 
-Result<WarmReport> Instance::warm_subtree(const Context& ctx, PathView path, std::string_view token, bool counts_only) {
+Result<WarmReport> Instance::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
   if (!has_cache()) return no_cache();
-  return cache()->warm_subtree(ctx, path, token, counts_only);
+  return cache()->warm_subtree(ctx, path, token, pass);
 }
 
 Result<uint64_t> Instance::purge_account(std::string_view account, Deadline deadline) {

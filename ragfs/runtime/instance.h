@@ -120,9 +120,9 @@ class Instance {
   // Reads the hot keys that are not cached. Errors: timeout.
   Result<WarmReport> warm_cache(const Context& ctx, PathView path);
   // One short step of loading all listings and files at and below `path`. `token` is empty at first and then
-  // WarmReport::next. With `counts_only`, files are counted but not read. Errors: those of read_dir();
+  // WarmReport::next. Errors: those of read_dir();
   // invalid_argument.
-  Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, bool counts_only);
+  Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass);
   // The provider's local disks. CacheProvider documents these three.
   Result<std::vector<ProviderDisk>> disks() const;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);

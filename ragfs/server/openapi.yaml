@@ -1026,10 +1026,11 @@ paths:
                 path: {type: string, minLength: 1}
                 load:
                   type: string
-                  enum: [hot_keys, subtree, listings]
+                  enum: [hot_keys, subtree, listings, check]
                   description: >-
                     The default is `hot_keys`. `subtree` loads all listings and files. `listings` only counts the
-                    files. These two work in short steps; repeat the request until `next_token` is empty.
+                    files. `check` also counts those that are not cached; use it after the last step of `subtree`.
+                    These three work in short steps; repeat the request until `next_token` is empty.
                 token: {type: string, minLength: 1, description: The `next_token` of the previous step.}
       responses:
         '200':
@@ -1429,7 +1430,7 @@ components:
     WarmReport:
       type: object
       additionalProperties: false
-      required: [keys, cached, read, bytes, not_found, failed, skipped, next_token]
+      required: [keys, cached, read, bytes, not_found, failed, missing, skipped, next_token]
       properties:
         keys: {type: integer, minimum: 0}
         cached: {type: integer, minimum: 0}
@@ -1437,6 +1438,7 @@ components:
         bytes: {type: integer, minimum: 0}
         not_found: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0}
+        missing: {type: integer, minimum: 0, description: Entries that the cache lacks after `hot_keys` or `check`.}
         skipped: {type: integer, minimum: 0, description: Files that are too large for the cache or excluded from it.}
         next_token: {type: string}
     FileInfo:

@@ -11,6 +11,8 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kWarmBatchSize = 256;
+constexpr uint64_t kWarmBatchBytes = uint64_t{16} << 20;  // its evictions must fit into the queue of a cache disk
+constexpr int64_t kWarmOffloadTimeoutMs = 10'000;
 constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
 
 // The order of a walk by name, in which a directory's descendants precede its next sibling.
@@ -20,6 +22,19 @@ bool is_walked_before(PathView a, PathView b) {
 }
 
 }  // namespace
+
+// The keys of one lookup. It omits paths that may not be cached now, for example because they match a bypass rule.
+struct CacheWarmer::Batch {
+  Batch(MountState& mount, std::span<const HotKey> hot_keys) {
+    for (const HotKey& key : hot_keys) {
+      const PathView path = PathView::from_normal(key.path);
+      if (mount.serves(path)) keys.push_back({&targets.emplace_back(mount, path).at, key.kind});
+    }
+  }
+
+  std::deque<MountPath> targets;  // a deque, because `keys` points into it
+  std::vector<LookupKey> keys;
+};
 
 std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const {
   // Hot keys are relative to the identity's root. MountPath::at holds `path` in that form. The results are converted
@@ -33,23 +48,38 @@ std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const 
 
 Result<void> CacheWarmer::warm(const Context& ctx, PathView path, WarmReport& report) {
   const std::vector<HotKey> keys = hot_keys(path, kMaxKeys);
+  const auto batch_at = [&](size_t from) {
+    return std::span(keys).subspan(from, std::min(kWarmBatchSize, keys.size() - from));
+  };
+  const uint64_t loaded_before = report.cached + report.read;
   for (size_t from = 0; from < keys.size(); from += kWarmBatchSize) {
     if (ctx.should_stop()) return fail(ErrorCode::timeout, "cache warm-up did not finish before the deadline");
-    warm_batch(ctx, std::span(keys).subspan(from, std::min(kWarmBatchSize, keys.size() - from)), report);
+    warm_batch(ctx, batch_at(from), report);
   }
+  const uint64_t loaded = report.cached + report.read - loaded_before;
+  uint64_t kept = 0;
+  for (size_t from = 0; from < keys.size(); from += kWarmBatchSize) kept += count_cached(ctx, batch_at(from));
+  report.missing += loaded - std::min(loaded, kept);
   return {};
 }
 
-Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only,
+Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathView after, WarmPass pass,
                                        WarmReport& report) {
   if (!mount_.uses_cache()) return {};
   const int64_t began_ns = Clock::system().monotonic_ns();
   std::optional<Deadline> step_end;
   std::vector<HotKey> batch;
+  uint64_t batch_bytes = 0;
   const auto flush = [&] {
-    if (counts_only) report.keys += batch.size();
-    if (!counts_only && !batch.empty()) warm_batch(ctx, batch, report);
+    if (batch.empty()) return;
+    if (pass == WarmPass::load) {
+      warm_batch(ctx, batch, report);
+    } else {
+      report.keys += batch.size();
+      if (pass == WarmPass::check) report.missing += batch.size() - count_cached(ctx, batch);
+    }
     batch.clear();
+    batch_bytes = 0;
   };
   const auto add = [&](PathView file, const FileInfo& info) {
     if (info.kind != FileKind::file) return;
@@ -58,7 +88,8 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
       return;
     }
     batch.push_back({std::string(file.text()), ObjectKind::file, 0});
-    if (batch.size() == kWarmBatchSize) flush();
+    batch_bytes += info.size;
+    if (batch.size() == kWarmBatchSize || batch_bytes >= kWarmBatchBytes) flush();
   };
   const Result<FileInfo> top = reads_.stat(ctx, path);
   if (!top) return std::unexpected(top.error());
@@ -84,14 +115,15 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
   return walked;
 }
 
-void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report) {
-  std::deque<MountPath> targets;  // a deque, because `keys` points into it
-  std::vector<LookupKey> keys;
-  for (const HotKey& key : batch) {
-    const PathView path = PathView::from_normal(key.path);
-    // Skip paths that may not be cached now, for example because they match a bypass rule.
-    if (mount_.serves(path)) keys.push_back({&targets.emplace_back(mount_, path).at, key.kind});
-  }
+size_t CacheWarmer::count_cached(const Context& ctx, std::span<const HotKey> hot_keys) {
+  const Batch batch(mount_, hot_keys);
+  return std::ranges::count_if(reader_.lookup_many(batch.keys, ctx.deadline, NearCopy::prefetch),
+                               [](const LookupResult& found) { return found.hit || found.unconfirmed; });
+}
+
+void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> hot_keys, WarmReport& report) {
+  const Batch batch(mount_, hot_keys);
+  const std::vector<LookupKey>& keys = batch.keys;
   std::vector<LookupResult> found = reader_.lookup_many(keys, ctx.deadline, NearCopy::yes);
   std::vector<size_t> missing;
   for (size_t i = 0; i < keys.size(); ++i) {
@@ -104,15 +136,19 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   executor_.for_each_read(mount_, missing.size(), [&](size_t n) {
     const size_t i = missing[n];
     // accept() revalidates an old or unconfirmed entry and, if it is unchanged, stores it as a current one.
-    if (reads_.accept(ctx, targets[i], std::move(found[i]))) {
+    if (reads_.accept(ctx, batch.targets[i], std::move(found[i]))) {
       ++revalidated;
-    } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, targets[i], keys[i].kind)) {
+    } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, batch.targets[i], keys[i].kind)) {
       ++read;
       bytes += loaded->bytes;
     } else if (loaded.error().code == ErrorCode::not_found) {
       ++not_found;
     }
   });
+  std::vector<CacheKey> loaded_keys;
+  for (const LookupKey& key : keys) loaded_keys.push_back(tiers_.key(*key.at, key.kind));
+  tiers_.provider().provider().offload(loaded_keys,
+                                       Deadline::earlier(ctx.deadline, Deadline::in_ms(kWarmOffloadTimeoutMs)));
   report.keys += keys.size();
   report.cached += keys.size() - missing.size() + revalidated.load();
   report.read += read.load();

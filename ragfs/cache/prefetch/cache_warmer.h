@@ -22,9 +22,15 @@ class CacheWarmer {
  public:
   static constexpr size_t kMaxKeys = 4096;  // the maximum number of keys that one warm() loads
 
-  CacheWarmer(MountState& mount, CacheReader& reader, FillCoordinator& fills, ReadPath& reads, TreeWalker& walker,
-              ReadExecutor& executor)
-      : mount_(mount), reader_(reader), fills_(fills), reads_(reads), walker_(walker), executor_(executor) {}
+  CacheWarmer(MountState& mount, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills, ReadPath& reads,
+              TreeWalker& walker, ReadExecutor& executor)
+      : mount_(mount),
+        tiers_(tiers),
+        reader_(reader),
+        fills_(fills),
+        reads_(reads),
+        walker_(walker),
+        executor_(executor) {}
 
   // The hot keys at and below `path`, hottest first. Paths are relative to the mount.
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
@@ -33,14 +39,18 @@ class CacheWarmer {
   // Errors: timeout (the report is partial).
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
   // Loads the listings and files at and below `path`, in steps of about half a second. Each call is one step. Pass "/"
-  // as `after` in the first call, and then WarmReport::next until that is empty. With `counts_only`, it loads only
-  // listings and counts the files. Errors: those of stat() and read_dir().
-  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, bool counts_only, WarmReport& report);
+  // as `after` in the first call, and then WarmReport::next until that is empty.
+  // Errors: those of stat() and read_dir().
+  Result<void> warm_subtree(const Context& ctx, PathView path, PathView after, WarmPass pass, WarmReport& report);
 
  private:
-  void warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report);
+  struct Batch;
+  void warm_batch(const Context& ctx, std::span<const HotKey> hot_keys, WarmReport& report);
+  // Returns the number of entries that are cached, including those that need a version check.
+  size_t count_cached(const Context& ctx, std::span<const HotKey> hot_keys);
 
   MountState& mount_;
+  CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
   ReadPath& reads_;

@@ -9,6 +9,13 @@
 
 namespace ragfs {
 
+// What a walk of a subtree does with each file. Every pass loads the listings.
+enum class WarmPass : uint8_t {
+  count,  // only counts it
+  load,   // reads it unless it is cached
+  check,  // counts it as missing unless it is cached
+};
+
 struct WarmReport {
   uint64_t keys = 0;       // hot keys or files that were looked up
   uint64_t cached = 0;     // already cached, or revalidated
@@ -16,6 +23,7 @@ struct WarmReport {
   uint64_t bytes = 0;      // total size of the entries read from the backend
   uint64_t not_found = 0;  // no longer exist
   uint64_t failed = 0;     // could not be read
+  uint64_t missing = 0;    // not in the cache after all were loaded
   uint64_t skipped = 0;    // files of a subtree that are too large for the cache or excluded from it
   std::string next;        // where the next step of a subtree continues; empty after the last
 };

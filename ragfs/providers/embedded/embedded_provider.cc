@@ -202,6 +202,12 @@ std::vector<ProviderDisk> EmbeddedProvider::disks() const {
   return second_ == nullptr ? std::vector<ProviderDisk>() : second_->disks().describe();
 }
 
+void EmbeddedProvider::offload(std::span<const CacheKey> keys, Deadline deadline) {
+  if (second_ == nullptr || closed_.load(std::memory_order_relaxed)) return;
+  for (const CacheKey& key : keys) second_->offload_key(key.text(), key.hash(), deadline);
+  second_->flush(deadline);
+}
+
 Result<void> EmbeddedProvider::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
   if (second_ == nullptr) return CacheProvider::drain_disk(directory, grace_ms, deadline);

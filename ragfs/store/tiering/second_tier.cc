@@ -132,6 +132,16 @@ void SecondTier::offload(const EvictedObject& object, uint64_t ticket) {
   shard->offer(std::move(record), ticket);
 }
 
+void SecondTier::offload_blocking(const EvictedObject& object, uint64_t ticket, Deadline deadline) {
+  const std::shared_ptr<DiskShard> shard = disks_.for_key(object.hash);
+  const uint64_t bytes = record_bytes(object.key.size(), object.value.size());
+  while (shard->usable() && !shard->queue().has_space(bytes) && !deadline.expired()) {
+    shard->queue().request_flush();
+    shard->queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
+  }
+  offload(object, ticket);
+}
+
 void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
   if (closed_.load(std::memory_order_relaxed)) return;
   const bool seen_before = touched_.touch(object.hash);  // true if the key was evicted before
@@ -150,6 +160,11 @@ void SecondTier::after_put(std::string_view key, uint64_t hash) {
 }
 
 // --- flushing, purging and closing ---
+
+void SecondTier::offload_key(std::string_view key, uint64_t hash, Deadline deadline) {
+  const uint64_t ticket = shared_->changes.now();
+  memory_->visit_one(key, hash, [&](const EvictedObject& object) { offload_blocking(object, ticket, deadline); });
+}
 
 bool SecondTier::flush(Deadline deadline) {
   bool all = true;
@@ -179,13 +194,7 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
   const uint64_t ticket = shared_->changes.now();
   memory_->visit([&](const EvictedObject& object) {
     if ((object.value.size() <= kSmallBytes) != small) return !deadline.expired();
-    const std::shared_ptr<DiskShard> shard = disks_.for_key(object.hash);
-    const uint64_t bytes = record_bytes(object.key.size(), object.value.size());
-    while (shard->usable() && !shard->queue().has_space(bytes) && !deadline.expired()) {
-      shard->queue().request_flush();
-      shard->queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
-    }
-    offload(object, ticket);
+    offload_blocking(object, ticket, deadline);
     return !deadline.expired();
   });
 }

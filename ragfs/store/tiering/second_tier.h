@@ -110,6 +110,8 @@ class SecondTier final : public EvictionSink {
   // Physically removes the keys that start with one of `prefixes` from all disks. Returns the number of live records
   // removed. Errors: unavailable (a directory is out of service), timeout, io.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
+  // Queues the key's value if it is in memory but not on disk. Waits for queue space until the deadline.
+  void offload_key(std::string_view key, uint64_t hash, Deadline deadline);
   // Waits until all queues are empty. Returns false on timeout.
   bool flush(Deadline deadline);
   // Writes the contents of memory to disk until the deadline, and closes the directories. Small objects go first, so
@@ -130,6 +132,8 @@ class SecondTier final : public EvictionSink {
   void begin(uint64_t hash, Deadline deadline);
   // Queues a copy of the object for its disk, unless DiskShard::should_skip() rejects it.
   void offload(const EvictedObject& object, uint64_t ticket);
+  // Like offload(), but first waits for queue space until the deadline.
+  void offload_blocking(const EvictedObject& object, uint64_t ticket, Deadline deadline);
   // Copies a disk hit to memory, unless it has expired or its key has changed since `ticket`.
   void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched);
   // Offloads either the small objects in memory or the others, and waits for queue space if necessary.
