@@ -76,6 +76,9 @@ struct Context {
 
   // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
   bool expects_absent = false;
+  // Likewise for a write or mkdir(): valid entries show that the path is not a directory, or that its parent is one.
+  bool expects_no_directory = false;
+  bool expects_parent = false;
 
   // Set by the library for the duration of a mutation: the expiry of its path lock, and the lock that orders it among
   // the mutations of other processes. Not owned. A wrapper passes them on; other callers leave them null.
