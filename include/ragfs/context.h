@@ -90,6 +90,10 @@ struct Context {
   // Reading the file `messages` of a queue fails with too_large if the result would be larger.
   uint64_t max_queue_listing_bytes = std::numeric_limits<uint64_t>::max();
 
+  // Set by the HTTP server for localfs: a write or removal fails with stale_handle unless the file still has this
+  // FileMeta::version. Not owned. Other callers leave it empty.
+  std::string_view expected_version = {};
+
   // Optional cancellation flag, set when the result is no longer needed. Not owned; must outlive the call.
   const std::atomic<bool>* cancelled = nullptr;
 
