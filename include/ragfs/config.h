@@ -355,6 +355,7 @@ struct ServerConfig {
 // Settings of the Python module.
 struct PythonConfig {
   std::string durability = "atomic";  // for mounts that do not set it
+  int64_t revalidate_ms = 60'000;     // MountConfig::revalidate_ms of all mounts
 
   std::string metrics_listen;  // HOST:PORT that serves GET /metrics; "" = off
 };
