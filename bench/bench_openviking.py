@@ -5,6 +5,7 @@
 import argparse
 import json
 import os
+import random
 import signal
 import statistics
 import sys
@@ -19,7 +20,7 @@ sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream
 from delayed_s3 import LATENCY_MS  # noqa: E402
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
 from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
-from paired import in_parallel, measure, print_table  # noqa: E402
+from paired import Samples, in_parallel, measure, print_table, progress, take_turn  # noqa: E402
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
@@ -28,11 +29,10 @@ RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "
           "over_floor": ("ours", "floor")}
 TARGETS = {"s3_warm_requests": "0", "s3_warm_over_floor": "<= 1.2", "s3_cold_ls_speedup": ">= 2",
            "s3_import_speedup": ">= 2", "local_speedup": ">= 1.3", "worst_speedup": ">= 0.9",
-           "worst_control_error": "<= 0.05"}
-
-
-def progress(text: str) -> None:
-    print(f"{time.strftime('%T')} {text}", file=sys.stderr, flush=True)
+           "worst_control_error": "<= 0.05", "s3_paused_over_floor": "<= 1.3"}
+PAUSE_S = 130  # more than twice revalidate_ms
+PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
+PAUSED_TREES = 5  # for each row
 
 
 def cold_rounds(backend: str, options) -> int:
@@ -43,8 +43,36 @@ def cold_rounds(backend: str, options) -> int:
 def tree_names(backend: str, rows: list[Row], options) -> list[str]:
     if options.trace:
         return [f"{row.name}0" for row in rows if row.kind != "write"]
-    return [WARM_TREE] + [row.target(number) for row in rows if row.kind == "cold"
-                          for number in range(cold_rounds(backend, options))]
+    cold = [row.target(number) for row in rows if row.kind == "cold" for number in range(cold_rounds(backend, options))]
+    return [WARM_TREE, *cold, *(tree for row in rows if backend == "s3" for tree in paused_trees(row))]
+
+
+def paused_trees(row: Row) -> list[str]:
+    """Each request after a pause has its own tree, so that no earlier request renews its entries."""
+    count = 0 if row.kind != "warm" else 1 if row.name.startswith("session") else PAUSED_TREES
+    return [f"paused_{row.name}{number}" for number in range(count)]
+
+
+def measure_paused(rows: list[Row], servers: Servers, results: dict, options) -> None:
+    """Repeats the warm rows after a pause without any request, and adds the ratios to their `results`."""
+    group = {name: server for name, server in servers.by_name.items() if VARIANTS[name].defaults or name == "floor"}
+    requests = [(row, tree) for row in rows for tree in paused_trees(row)]
+    if "ours_default" not in group or not requests:
+        return
+    samples = {row.name: {name: Samples() for name in group} for row, _ in requests}
+    in_parallel(lambda server: [row.request(server, tree) for row, tree in requests], group.values())
+    for _ in range(1 if options.quick else 3):
+        progress(f"s3: pausing for {PAUSE_S} s")
+        time.sleep(PAUSE_S)
+        for row, tree in random.sample(requests, len(requests)):
+            for name, server in random.sample(list(group.items()), len(group)):
+                take_turn(lambda: row.request(server, tree), server.requests, samples[row.name][name], warm=False)
+    for name, measured in samples.items():
+        results[name]["paused"] = {"rounds": count_rounds(measured),
+                                   **{server: round(times.median_ms(), 2) for server, times in measured.items()},
+                                   "requests": measured["ours_default"].requests_per_call(warm=False)["data"]}
+        for ratio, (low, median, high) in speedups(measured, PAUSED_RATIOS).items():
+            results[name]["ratios"][ratio], results[name]["spread"][ratio] = median, [low, high]
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
@@ -66,9 +94,9 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options
                    seconds=seconds, control=RATIOS["control" if "control" in group else "over_floor"])
 
 
-def speedups(samples: dict) -> dict[str, list[float]]:
+def speedups(samples: dict, ratios: dict = RATIOS) -> dict[str, list[float]]:
     return {ratio: [round(quartile, 3) for quartile in samples[second].speedup_quartiles(samples[first])]
-            for ratio, (first, second) in RATIOS.items() if first in samples and second in samples}
+            for ratio, (first, second) in ratios.items() if first in samples and second in samples}
 
 
 def count_rounds(samples: dict) -> int:
@@ -139,12 +167,15 @@ def run_backend(backend: str, rows: list[Row], options) -> dict:
             in_parallel(lambda server: server.command("trace", "calls"), servers.by_name.values())
         if any(row.name.startswith("session") for row in rows):
             in_parallel(create_sessions, servers.by_name.values())
+        last_warm = next((row for row in reversed(rows) if row.kind == "warm"), None)
         for row in rows:
             progress(f"{backend}: {row.name}")
             if options.trace:
                 trace_row(row, backend, servers)
             else:
                 results[row.name] = measure_row(row, backend, servers, options)
+                if backend == "s3" and row is last_warm:  # before the rows that add sessions
+                    measure_paused(rows, servers, results, options)
     return results
 
 
@@ -152,6 +183,8 @@ def print_backend(backend: str, results: dict) -> None:
     print_table(f"{backend}: median milliseconds", {name: row["median_ms"] for name, row in results.items()})
     print_table(f"{backend}: median ratios of paired times",
                 {name: {**row["rounds"], **row["ratios"]} for name, row in results.items()})
+    if paused := {name: row["paused"] for name, row in results.items() if "paused" in row}:
+        print_table(f"s3: median milliseconds, and our data requests per call, after {PAUSE_S} s", paused)
     if backend == "s3":
         print_table("s3: requests per call (data/expiry/epoch record/lock file)", {
             name: {server: "/".join(f"{round(counts[kind], 1):g}" for kind in ("data", "expiry", "epoch", "lock"))
@@ -175,6 +208,7 @@ def summarize(results: dict) -> dict:
         "s3_warm_requests": (sum, warm_requests("data")),
         **{f"s3_warm_{kind}_requests": (sum, warm_requests(kind)) for kind in ("expiry", "epoch", "lock")},
         "s3_warm_over_floor": (max, ratios("over_floor", backend="s3", kind="warm")),
+        "s3_paused_over_floor": (statistics.geometric_mean, ratios("paused_over_floor")),
         "s3_cold_ls_speedup": (min, ratios("speedup", backend="s3", name="cold_ls")),
         "s3_import_speedup": (min, ratios("speedup", backend="s3", name="import")),
         "local_speedup": (statistics.geometric_mean, ratios("inline", backend="local", kind="warm")),
@@ -188,7 +222,7 @@ def parse_options():
     parser = argparse.ArgumentParser(
         prog="bench/run openviking", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()))
-    parser.add_argument("--quick", action="store_true", help="finish in about eight minutes, using fewer rounds")
+    parser.add_argument("--quick", action="store_true", help="finish in about 15 minutes, using fewer rounds")
     for option, names in (("backends", ["local", "s3"]), ("rows", [row.name for row in ROWS]),
                           ("servers", list(VARIANTS))):
         parser.add_argument(f"--{option}", nargs="+", choices=names, default=names, metavar="NAME",
@@ -214,7 +248,7 @@ def main() -> None:
     if options.trace:
         return
     summary = summarize(results)
-    print("\n" + "; ".join(f"{ratio} = {first} / {second}" for ratio, (first, second) in RATIOS.items()))
+    print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))
     for key, value in summary.items():
         print(f"{key:26}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
     if (summary["worst_control_error"] or 0) > 0.05:

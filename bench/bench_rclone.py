@@ -20,7 +20,7 @@ os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
 sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "python")]
 
 import paired  # noqa: E402
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket  # noqa: E402
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command  # noqa: E402
 from s3_test import responds  # noqa: E402
 from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
 
@@ -42,10 +42,7 @@ class FileServer:
             command = [f"AWS_ENDPOINT_URL={proxy.endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/served",
                        "serve", "--address", f"127.0.0.1:{port}"]
         else:
-            command = ["rclone", "serve", "http", f":s3:{BUCKET}/served", "--vfs-cache-mode", "full", "--quiet",
-                       "--addr", f"127.0.0.1:{port}", "--s3-provider", "Minio", "--s3-env-auth",
-                       "--s3-endpoint", proxy.endpoint,
-                       "--use-server-modtime"]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
+            command = rclone_command(proxy, "served", f"127.0.0.1:{port}")
         home.mkdir()
         variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
         stack.enter_context(ServerProcess(["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],

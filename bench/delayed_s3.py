@@ -48,11 +48,13 @@ class DelayingProxy:
     """Serves one client on `endpoint`. `requests` may be read from any thread.
 
     It keeps connections open and needs no thread for each, so it adds little time besides the delay.
+    A listing takes `listing_page_ms` longer for each 1,000 keys.
     """
 
-    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop):
+    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, listing_page_ms: int):
         self.requests: list[Request] = []
-        self._server_port = server_port
+        self.last_reply_s = 0.0  # of time.monotonic()
+        self._server_port, self._key_delay_s = server_port, listing_page_ms / 1000 / 1000
         self._relays = set()  # the event loop keeps only weak references to tasks
         listening = asyncio.start_server(self._relay, "127.0.0.1", 0, backlog=1024)
         self._listener = asyncio.run_coroutine_threadsafe(listening, loop).result()
@@ -61,7 +63,7 @@ class DelayingProxy:
     async def _relay(self, from_client, to_client) -> None:
         self._relays.add(asyncio.current_task())
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
-        await asyncio.gather(self._pass_requests(from_client, to_server), self._pass_bytes(from_server, to_client))
+        await asyncio.gather(self._pass_requests(from_client, to_server), self._pass_replies(from_server, to_client))
         self._relays.remove(asyncio.current_task())
 
     async def _pass_requests(self, reader, writer) -> None:
@@ -74,12 +76,20 @@ class DelayingProxy:
                 await asyncio.sleep(LATENCY_MS / 1000)
                 writer.write(head + body)
 
-    @staticmethod
-    async def _pass_bytes(reader, writer) -> None:
+    async def _pass_replies(self, reader, writer) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while data := await reader.read(1 << 18):
+                if self._key_delay_s and (keys := data.count(b"</Key>") + data.count(b"</CommonPrefixes>")):
+                    await asyncio.sleep(keys * self._key_delay_s)
+                self.last_reply_s = time.monotonic()
                 writer.write(data)
                 await writer.drain()
+
+
+def rclone_command(proxy: DelayingProxy, directory: str, address: str) -> list[str]:
+    return ["rclone", "serve", "http", f":s3:{BUCKET}/{directory}", "--vfs-cache-mode", "full", "--quiet",
+            "--addr", address, "--s3-provider", "Minio", "--s3-env-auth", "--s3-endpoint", proxy.endpoint,
+            "--use-server-modtime"]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
 
 
 class DelayedBucket:
@@ -92,6 +102,7 @@ class DelayedBucket:
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self._port = stack.enter_context(reserved_port())
+            self.endpoint = f"http://127.0.0.1:{self._port}"  # without the delay
             minio = minio_process(self._home, self._port)
             minio.command.append("--quiet")
             stack.enter_context(minio)
@@ -103,15 +114,21 @@ class DelayedBucket:
     def __exit__(self, *_error):
         self._resources.close()
 
-    def proxy(self) -> DelayingProxy:
-        return DelayingProxy(self._port, self._loop)
+    def proxy(self, listing_page_ms: int = 0) -> DelayingProxy:
+        return DelayingProxy(self._port, self._loop, listing_page_ms)
+
+    def set_object(self, key: str, data: bytes | None) -> None:
+        """Stores or deletes an object without RAGFS and without the delay."""
+        run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}",
+             "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"{self.endpoint}/{BUCKET}/{key}",
+             *(["--request", "DELETE"] if data is None else ["--request", "PUT", "--data-binary", data.decode()])])
 
     def upload(self, folder: Path, directory: str) -> None:
         """Stores a local folder as `directory`, without the delay. Each directory gets a marker, as in OpenViking."""
         markers = [f"/{directory}/{path.relative_to(folder)}" for path in sorted(folder.rglob("*")) if path.is_dir()]
         for command in (["mkdir", f"/{directory}", *markers], ["import", folder, f"/{directory}"]):
             run([BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
-                env={**CREDENTIALS, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self._port}"})
+                env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint})
 
     def clone(self, directory: str, target: str) -> None:
         """Copies an uploaded directory by linking MinIO's files. Uploading each copy would take minutes."""

@@ -8,6 +8,7 @@ The control is the ratio of two identical servers. Its distance from 1 is the er
 import math
 import random
 import statistics
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Collection
@@ -97,9 +98,14 @@ def measure(call: Callable[[str, int], object], requests: dict[str, list], *, wa
     return samples
 
 
+def progress(text: str) -> None:
+    print(f"{time.strftime('%T')} {text}", file=sys.stderr, flush=True)
+
+
 def print_table(title: str, rows: dict[str, dict]) -> None:
-    widths = {column: max(len(column), *(len(str(cells[column])) for cells in rows.values())) + 2
+    widths = {column: max(len(column), *(len(str(cells.get(column, ""))) for cells in rows.values())) + 2
               for column in next(iter(rows.values()))}
     print(f"\n{title}\n{'':22}" + "".join(column.rjust(width) for column, width in widths.items()))
     for name, cells in rows.items():
-        print(f"{name:22}" + "".join(str(cells[column]).rjust(width) for column, width in widths.items()), flush=True)
+        line = "".join(str(cells.get(column, "")).rjust(width) for column, width in widths.items())
+        print(f"{name:22}{line}", flush=True)

@@ -11,7 +11,8 @@ from report_tables import number
 ROOT = Path(__file__).resolve().parents[1]
 RESULTS, PAGE, CHART = ROOT / "bench/results.json", ROOT / "bench/RESULTS.md", ROOT / "docs/img/openviking.png"
 # The label, colour and marker of each series of the chart, by the name of its ratio in bench_openviking.py.
-SERIES = {"default": ("default settings", "#1f6fb4", "o"), "speedup": ("locks in memory, no sync", "#d9730d", "s"),
+SERIES = {"default": ("default settings", "#1f6fb4", "o"), "paused": ("the same, after a 130 s pause", "#8e44ad", "D"),
+          "speedup": ("locks in memory, no sync", "#d9730d", "s"),
           "inline": ("the same, with inline hits", "#2e8b57", "^")}
 
 
@@ -94,13 +95,14 @@ def draw_chart(result: dict, file: Path) -> None:
         axes.set_title(title, fontsize=11)
     panels[0].set_yticks(range(len(REQUESTS)), REQUESTS.values())
     panels[0].set_ylim(len(REQUESTS) - 0.5, -0.5)
-    legend = {label: handle for handle, label in zip(*panels[0].get_legend_handles_labels())}
-    figure.legend(legend.values(), legend, loc="upper center", bbox_to_anchor=(0.5, 0.96), ncols=3, frameon=False)
+    handles = {label: handle for axes in panels for handle, label in zip(*axes.get_legend_handles_labels())}
+    legend = {label: handles[label] for label, _, _ in SERIES.values() if label in handles}
+    figure.legend(legend.values(), legend, loc="upper center", bbox_to_anchor=(0.5, 0.965), ncols=2, frameon=False)
     figure.suptitle("OpenViking requests: speed-up over upstream's RAGFS", y=0.99, fontweight="bold")
     has_spread = any("spread" in row for row in result["rows"]["local"].values())
     figure.supxlabel(f"1× means no gain. Medians{', with lines from the first to the third quartile' * has_spread}. "
                      "The scales are logarithmic.", fontsize=9.5)
-    figure.subplots_adjust(left=0.19, right=0.95, top=0.87, bottom=0.075, wspace=0.2)
+    figure.subplots_adjust(left=0.19, right=0.95, top=0.85, bottom=0.075, wspace=0.2)
     figure.savefig(file, dpi=200, metadata={"Software": None})
 
 

@@ -23,10 +23,13 @@ def openviking(result: dict) -> list[str]:
              "control": "control"}
     for backend, title in (("local", "Local disk"), ("s3", f"S3 with {result['s3_latency_ms']} ms per request")):
         blocks += [f"{title}, with default settings:",
-                   requests(backend, {"default": "speed-up"}, "ours_default", "upstream_default", "default_rounds"),
+                   requests(backend, {"default": "speed-up", "paused": "after a 130 s pause"}, "ours_default",
+                            "upstream_default", "default_rounds"),
                    f"{title}, with path locks in memory and without syncing:",
                    requests(backend, tuned, "ours", "upstream", "rounds")]
-    return [*blocks, "The targets apply with path locks in memory and without syncing:", figures(
+    blocks += ["With default settings, after a pause of 130 s:", figures(result, Row(
+        "time on S3 / time on memfs, geometric mean of the warm rows", "s3_paused_over_floor", target="<= 1.3"))]
+    return [*blocks, "The other targets apply with path locks in memory and without syncing:", figures(
         result,
         Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
         Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
@@ -35,6 +38,21 @@ def openviking(result: dict) -> list[str]:
         Row("local speed-up with inline hits, geometric mean of the warm rows", "local_speedup", target=">= 1.3"),
         Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
         Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"))]
+
+
+def pace(result: dict) -> list[str]:
+    phases = {"steady": "minutes 2 to 5", "restart": "after a restart", "new_host": "on a new host"}
+    rows = [*((f"share of reads that wait for S3, {label}", f"{phase}_waited", target)
+              for (phase, label), target in zip(phases.items(), ("<= 0.02", "<= 0.1", "<= 0.1"))),
+            ("scan requests per minute", "scan_requests_per_minute", "<= 60"),
+            ("longest time until an outside change is seen, s", "outside_change_seconds", "<= 60"),
+            ("stale reads of the other host's files", "stale_reads", "<= 0")]
+    return [f"Files: {result['files']:,}. A change that was never seen counts until the end of the fifth minute.",
+            comparison(result, (Row(label, key, "", f"rclone_{key}", target) for label, key, target in rows),
+                       "rclone", "RAGFS"),
+            comparison(result, (Row(f"mean read, {label}, ms", f"{phase}_speedup", f"{phase}_mean_ms",
+                                    f"rclone_{phase}_mean_ms") for phase, label in phases.items()),
+                       "rclone", "speed-up")]
 
 
 def python(result: dict) -> list[str]:
@@ -276,6 +294,7 @@ def large_tree(result: dict) -> list[str]:
 # In the order of the page and of `bench/run all`.
 SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
     (openviking, "Whole HTTP requests to `openviking-server`, with our module and with upstream's."),
+    (pace, "Two random reads a second from a large bucket while another host writes, against `rclone serve http`."),
     (python, "Calls of the Python module on a local directory, against upstream's module without a cache."),
     (hit, "Reads of cached 4 KiB files through all layers of RAGFS, against lookups in RocksDB's HyperClockCache."),
     (miss, "Reads of uncached 4 KiB local files, against `open`, `read` and `close`."),

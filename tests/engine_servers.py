@@ -55,7 +55,7 @@ def mooncake(home: Path):
 
 
 @contextlib.contextmanager
-def yuanrong(home: Path):
+def yuanrong(home: Path, memory_mib: int = 64):
     if not (BUILD / "libragfs_engine_yuanrong.so").exists():
         pytest.skip(f"the plugin was not built; openYuanrong may have no wheel for Python {sys.version.split()[0]}")
     package = engine_package("yr/datasystem")
@@ -63,10 +63,23 @@ def yuanrong(home: Path):
         command = ["env", f"LD_LIBRARY_PATH={package}/lib", package / "datasystem_worker",
                    f"--worker_address=127.0.0.1:{port}", f"--master_address=127.0.0.1:{port}",
                    f"--metastore_address=127.0.0.1:{metadata_port}", "--start_metastore_service=true",
-                   "--enable_distributed_master=false", "--shared_memory_size_mb=64", f"--log_dir={home}/log",
+                   "--enable_distributed_master=false", f"--shared_memory_size_mb={memory_mib}",
+                   f"--log_dir={home}/log",
                    f"--unix_domain_socket_dir={home}/s", f"--ready_check_path={home}/ready",
                    f"--health_check_path={home}/healthy", f"--rocksdb_store_dir={home}/rocks",
                    f"--monitor_config_file={home}/ds.config", "--rocksdb_write_mode=none", "--log_monitor=false",
                    "--oc_thread_num=4", "--rpc_thread_num=4", "--sc_regular_socket_num=0", "--sc_stream_socket_num=0"]
         with running(command, home, lambda _: (home / "ready").exists()):
             yield {"provider": "yuanrong", "yuanrong": {"port": port}}
+
+
+@contextlib.contextmanager
+def shared(name: str, home: Path, memory_mib: int = 64):
+    """An engine for several processes, in the new directory `home`. With Mooncake, each adds `memory_mib`."""
+    home.mkdir()
+    with mooncake(home) if name == "mooncake" else yuanrong(home, memory_mib) as cache:
+        if name == "mooncake":
+            connection = {key: cache[name][key] for key in ("python", "master_server_addr", "metadata_server")}
+            cache = {"provider": name, name: {**connection, "replica_num": 1, "global_segment_size": memory_mib << 20,
+                                              "local_buffer_size": memory_mib << 18}}
+        yield cache

@@ -10,6 +10,7 @@ from collections import Counter
 
 import pytest
 
+import engine_servers
 import history
 from failover_groups import ClusterGroup, SentinelGroup
 from hosts import Host
@@ -108,14 +109,16 @@ FAULTS = {"Sentinel failover": (SentinelGroup, failover, True), "Cluster failove
           "kill and stop": (Standalone, kill_and_stop, False), "FLUSHALL": (Standalone, flush, True)}
 
 
-def run_fault(name: str, provider: str, endpoint: str, seed: int, operations: int) -> Counter:
+def run_fault(name: str, provider: str, endpoint: str, seed: int, operations: int,
+              engine: dict | None = None) -> Counter:
     group, inject, ends_epoch = FAULTS[name]
     started = time.monotonic()
     with contextlib.ExitStack() as stack:
         redis, tree = group(stack), new_s3_tree(endpoint)
         cache = ({"provider": "redis", "redis": redis.settings} if provider == "redis"
-                 else {"coordination": {"redis": redis.settings}})
+                 else {**(engine or {}), "coordination": {"redis": redis.settings}})
         ports = [port_of(endpoint), *(server.port for server in redis.servers)]
+        ports += [cache["yuanrong"]["port"]] if provider == "yuanrong" else []
         nodes = [stack.enter_context(Node(tree, stack.enter_context(Host(ports)), cache, UNLOCKED)) for _ in range(3)]
         run = Run(nodes, seed)
         run.wait_until_cached("redis")
@@ -139,6 +142,14 @@ def test_no_stale_read_and_no_lost_write(minio):
         print(f"{summary(name, totals)}; {totals['seconds']} s")
     assert total["reads"] + total["writes"] >= OPERATIONS
     assert total["hits"] / total["reads"] >= (0.6 if FULL else 0.45)
+
+
+@pytest.mark.parametrize("provider", ["mooncake", "yuanrong"])
+def test_hosts_that_share_an_engine(minio, tmp_path_factory, provider):
+    seed, names = stress_seed(1), list(FAULTS) if FULL else ["kill and stop", "FLUSHALL"]
+    for name in names:
+        with engine_servers.shared(provider, tmp_path_factory.mktemp("e") / "e") as engine:  # sockets need a short path
+            print(summary(name, run_fault(name, provider, minio, seed, OPERATIONS // 20, engine)))
 
 
 def test_oracle_detects_hosts_that_miss_each_others_writes(minio):

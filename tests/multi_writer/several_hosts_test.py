@@ -5,6 +5,7 @@ import functools
 
 import pytest
 
+import engine_servers
 from database_servers import postgresql  # noqa: F401 (a fixture)
 from hosts import Host
 from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
@@ -34,10 +35,15 @@ def test_databases(postgresql, mariadb, redis):
         print(summary(name, totals))
 
 
-def test_fill_of_one_host_is_a_hit_of_another(minio, redis):
-    """The only setting is the provider, whose Redis then also holds the log."""
+@pytest.mark.parametrize("provider", ["redis", "mooncake", "yuanrong"])
+def test_fill_of_one_host_is_a_hit_of_another(minio, redis, stack, tmp_path_factory, provider):
+    """With Redis, the only setting is the provider, which then also holds the log."""
     tree, ports = new_s3_tree(minio), [port_of(minio), redis.port]
     cache = {"provider": "redis", "redis": {"endpoints": [redis.url], "command_timeout_ms": 10_000}}
+    if provider != "redis":
+        engine = stack.enter_context(engine_servers.shared(provider, tmp_path_factory.mktemp("e") / "e"))
+        cache = {**engine, "coordination": {"redis": {"endpoints": [redis.url]}}}
+        ports += [engine[provider]["port"]] if provider == "yuanrong" else []
     with (Host(ports) as one, Host(ports) as other, Node(tree, one, cache) as first, Node(tree, other, cache) as second,
           Node(tree, other, {"enabled": False, "coordination": {"redis": {"endpoints": [redis.url]}}}) as uncached):
         for node in (first, second):
