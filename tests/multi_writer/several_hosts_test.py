@@ -36,12 +36,12 @@ def test_databases(postgresql, mariadb, redis):
 
 
 @pytest.mark.parametrize("provider", ["redis", "mooncake", "yuanrong"])
-def test_fill_of_one_host_is_a_hit_of_another(minio, redis, stack, tmp_path_factory, provider):
+def test_fill_of_one_host_is_a_hit_of_another(minio, redis, stack, tmp_path, provider):
     """With Redis, the only setting is the provider, which then also holds the log."""
     tree, ports = new_s3_tree(minio), [port_of(minio), redis.port]
     cache = {"provider": "redis", "redis": {"endpoints": [redis.url], "command_timeout_ms": 10_000}}
     if provider != "redis":
-        engine = stack.enter_context(engine_servers.shared(provider, tmp_path_factory.mktemp("e") / "e"))
+        engine = stack.enter_context(engine_servers.shared(provider, tmp_path / "engine"))
         cache = {**engine, "coordination": {"redis": {"endpoints": [redis.url]}}}
         ports += [engine[provider]["port"]] if provider == "yuanrong" else []
     with (Host(ports) as one, Host(ports) as other, Node(tree, one, cache) as first, Node(tree, other, cache) as second,
