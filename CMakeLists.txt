@@ -57,7 +57,7 @@ ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_clients_sql)
 ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql ragfs_json)
 ragfs_only_with(REDIS ragfs_backends_queue DEPS ragfs_clients_redis ragfs_clients_dynamic
                 SOURCES ragfs/backends/queue/redis_queue_store.cc ragfs/backends/queue/library_commands.cc)
-ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_locks ragfs_clients_s3)
+ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_coordination ragfs_locks ragfs_clients_s3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot

@@ -82,7 +82,7 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
   if (!ctx.lease_ref.empty()) {
     auto covered = leases().check_covers(ctx.lease_ref, requests);
     if (!covered) return std::unexpected(to_client_error(covered.error(), "", ClientOp::other));
-    return LeaseManager::Hold();
+    return *std::move(covered);
   }
   auto guard = leases().hold(std::move(requests), timeout_ms_);
   // With the `memory` provider, create the directory markers of an object store here. With `filesystem`, they were

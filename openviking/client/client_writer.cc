@@ -62,7 +62,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto written = with_parents(ctx, location, [&] {
-    return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
+    return location.mount.file_system->write(guard->bound(ctx), location.in_mount(), data, 0, WriteFlag::create);
   });
   if (written) return data.size();
   // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
@@ -78,7 +78,8 @@ ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view pat
   auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create);
   if (!guard) return std::unexpected(std::move(guard.error()));
   return to_client_result(
-      with_parents(ctx, location, [&] { return location.mount.file_system->create(ctx, location.in_mount()); }),
+      with_parents(ctx, location,
+                   [&] { return location.mount.file_system->create(guard->bound(ctx), location.in_mount()); }),
       location, ClientOp::create);
 }
 
@@ -87,8 +88,8 @@ ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const Resolv
   auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   FileSystem& fs = *location.mount.file_system;
-  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(ctx, location.in_mount()); }), location,
-                          ClientOp::touch);
+  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(guard->bound(ctx), location.in_mount()); }),
+                          location, ClientOp::touch);
 }
 
 // As in upstream, a directory is reported as "is a directory", and a file that cannot be created as "not found".
@@ -142,7 +143,7 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
   auto guard = locks_.hold(ctx, {{&location, recursive}}, op, /*make_parents=*/false);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  Result<void> removed = path_locks_.remove(table_, ctx, location.path, recursive);
+  Result<void> removed = path_locks_.remove(table_, guard->bound(ctx), location.path, recursive);
   // Upstream names the path as the caller wrote it.
   if (!removed && is_missing(removed.error()) && !is_control) return not_found_error(path);
   return to_client_result(std::move(removed), location, op);
@@ -178,11 +179,11 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   // Lock files move with their directory. `removal` keeps their locks valid, and renamed_to() deletes the moved files.
   auto removal = to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename);
   if (!removal) return std::unexpected(std::move(removal.error()));
-  auto result = table_.rename(ctx, source.path, target.path);
+  auto result = table_.rename(guard->bound(ctx), source.path, target.path);
   if (!result && is_missing(result.error()) && source_info && creates_parents(ctx)) {
     auto created = table_.ensure_parent_dirs(without_cache(ctx), target.path, kDefaultDirMode);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
-    result = table_.rename(ctx, source.path, target.path);
+    result = table_.rename(guard->bound(ctx), source.path, target.path);
   }
   if (result) removal->renamed_to(target.path);
   return to_client_result(std::move(result), source, ClientOp::rename);
@@ -208,7 +209,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
     return std::unexpected(to_client_error(error, source.plugin(), ClientOp::other));
   }
   if (!guard) return std::unexpected(std::move(guard.error()));
-  auto copied = table_.copy(ctx, source.path, target.path);
+  auto copied = table_.copy(guard->bound(ctx), source.path, target.path);
   if (copied) return true;
   // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
   // AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for a target directory.
@@ -246,7 +247,7 @@ ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context
   }
   auto guard = locks_.hold(ctx, targets);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  auto written = ragfs::write_context(table_, ctx, location.path, files);
+  auto written = ragfs::write_context(table_, guard->bound(ctx), location.path, files);
   if (!written) return std::unexpected(to_client_error(written.error(), location.plugin(), ClientOp::write));
   std::vector<WrittenPart> out;
   for (WrittenFile& file : *written) {

@@ -11,6 +11,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/listing_update.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
 namespace {
@@ -66,8 +67,8 @@ class WritePath::Write {
   Write(WritePath& writes, const Context& ctx, MutationPlan plan)
       : writes_(writes), ctx_(ctx), plan_(std::move(plan)) {}
 
-  // `call_backend` returns a result, or a vector with one result per change.
-  template <typename Call, typename R = std::invoke_result_t<const Call&>>
+  // `call_backend(ctx)` returns a result, or a vector with one result per change.
+  template <typename Call, typename R = std::invoke_result_t<const Call&, const Context&>>
   R run(std::span<const Change> changes, const Call& call_backend) {
     // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
     constexpr bool kWritesFiles = std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>;
@@ -79,7 +80,7 @@ class WritePath::Write {
     // Step 2: change the backend.
     const int64_t began_ns = writes_.domain_.clock().now_ns();
     RAGFS_PAUSE_POINT("mutation.before_backend");
-    R result = call_backend();
+    R result = call_under_locks<R>(changes, call_backend);
     RAGFS_PAUSE_POINT("mutation.after_backend");
     const auto results = as_batch(result);
     const bool aliased = flags_of(result).aliased;
@@ -128,6 +129,24 @@ class WritePath::Write {
   }
 
  private:
+  template <typename R, typename Call>
+  R call_under_locks(std::span<const Change> changes, const Call& call_backend) {
+    if (const Result<void> held = check_lock(ctx_); !held) return fail_all<R>(changes.size(), held.error());
+    std::optional<Context> locked;
+    if (mutation_->intent_lock() != nullptr) locked.emplace(ctx_).intent_lock = mutation_->intent_lock();
+    R result = call_backend(locked ? *locked : ctx_);
+    if (check_lock(ctx_)) return result;
+    // The change may have come before or after those of the lock's next holder.
+    Error error{.code = ErrorCode::timeout,
+                .message = "outcome unknown: the path lock expired before the storage confirmed the change",
+                .client_safe = true,
+                .flags = {.aliased = flags_of(result).aliased, .outcome_unknown = true}};
+    for (auto& one : as_batch(result)) {
+      if (one.has_value()) one = std::unexpected(error);
+    }
+    return result;
+  }
+
   Result<void> lock(MutationPlan plan, Deadline deadline) {
     mutation_.emplace(writes_.domain_.gate(), writes_.domain_.writer(), std::move(plan));
     return mutation_->lock(deadline);
@@ -205,7 +224,9 @@ class WritePath::Write {
 
 FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.create(ctx, path); });
+  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+    return backend_.create(locked, path);
+  });
 }
 
 Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
@@ -214,33 +235,39 @@ Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::str
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
   const Change change{&target, whole_file ? std::optional(data) : std::nullopt};
   Write write(*this, ctx, plan_file(target));
-  return write.run(std::span(&change, 1), [&] { return backend_.write(ctx, path, data, offset, flag); });
+  return write.run(std::span(&change, 1),
+                   [&](const Context& locked) { return backend_.write(locked, path, data, offset, flag); });
 }
 
 Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.write_from(ctx, path, source, flag); });
+  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+    return backend_.write_from(locked, path, source, flag);
+  });
 }
 
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                  std::string_view replacement) {
   const MountPath target(mount_, path);
   Write write(*this, ctx, plan_file(target));
-  return write.run(target, [&] { return backend_.compare_and_write(ctx, path, expected, replacement); });
+  return write.run(
+      target, [&](const Context& locked) { return backend_.compare_and_write(locked, path, expected, replacement); });
 }
 
 FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.truncate(ctx, path, size); });
+  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+    return backend_.truncate(locked, path, size);
+  });
 }
 
 FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   const MountPath target(mount_, path);
   const Change change{.target = &target, .is_mkdir = true};
   Write write(*this, ctx, plan_path(target));
-  return write.run(std::span(&change, 1), [&] {
-    if (!write.was_absent() || ctx.bypass_cache) return backend_.mkdir(ctx, path, mode);
-    Context hinted = ctx;
+  return write.run(std::span(&change, 1), [&](const Context& locked) {
+    if (!write.was_absent() || ctx.bypass_cache) return backend_.mkdir(locked, path, mode);
+    Context hinted = locked;
     hinted.expects_absent = true;
     return backend_.mkdir(hinted, path, mode);
   });
@@ -248,26 +275,30 @@ FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.touch(ctx, path); });
+  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
+    return backend_.touch(locked, path);
+  });
 }
 
 FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.chmod(ctx, path, mode); });
+  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
+    return backend_.chmod(locked, path, mode);
+  });
 }
 
 FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   const MountPath target(mount_, path);
   Write write(*this, ctx, plan_path(target));
-  return write.run(target, [&] { return backend_.compare_and_remove(ctx, path, expected); });
+  return write.run(target, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected); });
 }
 
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&] {
+  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
     // A nested mount whose root is `path` must stop caching before the backend changes; see Write::begin().
     const NestedRoots::Marked moved_roots = mount_.identity()->nested.mark_moved(real_identity_path(ctx, path));
-    FlaggedResult<void> result = backend_.remove(ctx, path);
+    FlaggedResult<void> result = backend_.remove(locked, path);
     if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
     return result;
   });
@@ -275,15 +306,17 @@ FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
 
 FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [&] {
+  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [&](const Context& locked) {
     mount_.identity()->nested.mark_subtree_moved(real_identity_path(ctx, path));
-    return backend_.remove_all(ctx, path);
+    return backend_.remove_all(locked, path);
   });
 }
 
 Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [] { return FlaggedResult<void>(); });
+  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [](const Context&) {
+    return FlaggedResult<void>();
+  });
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
@@ -300,7 +333,9 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
   MutationPlan plan = new_plan();
   plan.lock(target.at.path, PathLockKind::exact);
   plan.affect_ancestors(target.at.path);
-  return Write(*this, ctx, std::move(plan)).run(target, [&] { return backend_.ensure_parent_dirs(ctx, path, mode); });
+  return Write(*this, ctx, std::move(plan)).run(target, [&](const Context& locked) {
+    return backend_.ensure_parent_dirs(locked, path, mode);
+  });
 }
 
 // --- Operations on several paths ---
@@ -315,12 +350,12 @@ FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathVie
     plan.affect_subtree(side);  // even for a file, because another process may replace it with a directory
     if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
   }
-  return Write(*this, ctx, std::move(plan)).run(source, target, [&] {
+  return Write(*this, ctx, std::move(plan)).run(source, target, [&](const Context& locked) {
     // Nested mounts stop caching, as in remove(). A rename only replaces an empty directory, so no root is below `to`.
     NestedRoots& roots = mount_.identity()->nested;
     NestedRoots::Marked moved_roots = roots.mark_subtree_moved(real_identity_path(ctx, from));
     std::ranges::move(roots.mark_moved(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
-    FlaggedResult<void> result = backend_.rename(ctx, from, to);
+    FlaggedResult<void> result = backend_.rename(locked, from, to);
     if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
     return result;
   });
@@ -334,7 +369,9 @@ FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathVi
   plan.affect_path(target.at.path);
   // If the source is a symlink to a directory, paths appear below the target.
   if (backend_.traits().symlinks) plan.affect_subtree(target.at.path);
-  return Write(*this, ctx, std::move(plan)).run(source, target, [&] { return backend_.replace(ctx, from, to); });
+  return Write(*this, ctx, std::move(plan)).run(source, target, [&](const Context& locked) {
+    return backend_.replace(locked, from, to);
+  });
 }
 
 Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
@@ -342,7 +379,9 @@ Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView 
   const MountPath target(mount_, to);
   MutationPlan plan = new_plan();
   plan_copy(source, target, plan);
-  return Write(*this, ctx, std::move(plan)).run(target, [&] { return backend_.copy(ctx, from, to); });
+  return Write(*this, ctx, std::move(plan)).run(target, [&](const Context& locked) {
+    return backend_.copy(locked, from, to);
+  });
 }
 
 std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -355,7 +394,9 @@ std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::
     plan.lock(target.at.path, PathLockKind::exact);
     plan.affect_file(target.at.path);
   }
-  return Write(*this, ctx, std::move(plan)).run(changes, [&] { return backend_.write_many(ctx, items); });
+  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
+    return backend_.write_many(locked, items);
+  });
 }
 
 std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -368,7 +409,9 @@ std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::s
     changes.push_back({&target});
     plan_copy(sources.emplace_back(mount_, item.from), target, plan);
   }
-  return Write(*this, ctx, std::move(plan)).run(changes, [&] { return backend_.copy_many(ctx, items); });
+  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
+    return backend_.copy_many(locked, items);
+  });
 }
 
 // --- Plans ---

@@ -7,6 +7,8 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/cli/module_probe.h"
@@ -169,6 +171,17 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
   }
 }
 
+void check_s3_conditions([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kS3.built) {
+    for (const MountedBackend& mounted : instance.backends()) {
+      const auto* const store = dynamic_cast<const s3::S3FileSystem*>(&*mounted.backend);
+      if (store == nullptr || !store->bucket().endpoint().has_responded) continue;
+      const auto text = s3::describe_conditions(store->bucket(), {.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
+      findings.push_back({"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message});
+    }
+  }
+}
+
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
@@ -176,6 +189,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
+  check_s3_conditions(instance, findings);
   if (instance.lock_server() != nullptr) {
     const Result<void> reached = redis_check(instance.lock_server())(Deadline::in_ms(kCheckTimeoutMs));
     findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));

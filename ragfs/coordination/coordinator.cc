@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "ragfs/base/random.h"
+#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/coordination/lease_renewer.h"
 #include "ragfs/coordination/mutation_announcer.h"
 #include "ragfs/coordination/ring_log.h"
@@ -82,6 +83,10 @@ Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, st
   parts_->follower.report_change();
   if (!state) return std::unexpected(std::move(state).error());
   return Intent(*std::move(state));
+}
+
+std::unique_ptr<IntentLock> Coordinator::lock_of(Intent& intent, LockedObjects objects) {
+  return std::make_unique<IntentLock>(parts_->announcer, *intent.state_, std::move(objects));
 }
 
 Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<const ObjectId> discovered,

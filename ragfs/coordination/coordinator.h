@@ -17,6 +17,8 @@
 
 namespace ragfs {
 
+struct LockedObjects;
+
 // How long commit() tries. The shorter time is for a mutation that has failed, and therefore promises nothing.
 inline constexpr int64_t kCommitTimeoutMs = 30'000;
 inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
@@ -69,6 +71,8 @@ class Coordinator {
   // If another change of one of those overlaps this mutation, commit() returns `may_store` as false.
   // Errors: timeout, unavailable, those of reading the epoch record; the backend must then not be called.
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
+  // Returns the lock that `intent` stands for (intent_lock.h). It has yet to be acquired.
+  std::unique_ptr<IntentLock> lock_of(Intent& intent, LockedObjects objects);
 
   struct Committed {
     Stamp stamp;

@@ -100,7 +100,8 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
   previous = session_;
   // A log that was reported lost can be granted again, if that reply came from another server.
   if (previous != nullptr && !log_is_lost_ && previous->grant.epoch == grant.epoch &&
-      previous->grant.log == grant.log && previous->grant.may_write == grant.may_write) {
+      previous->grant.log == grant.log && previous->grant.lock_log == grant.lock_log &&
+      previous->grant.may_write == grant.may_write) {
     session_->epoch_lease_until_ns = grant.valid_until_ns;
   } else {
     start_session(std::move(grant));

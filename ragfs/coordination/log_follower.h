@@ -81,6 +81,15 @@ class LogFollower {
   // As the methods of LogView.
   void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_watch(uint64_t intent_id);
+  // Calls `visit(id, objects)`, which must not block, for each open intent in the view. Returns false instead if
+  // `session` is no longer current.
+  template <typename Visit>
+  bool visit_open_intents(const LogSession& session, const Visit& visit) const {
+    const MutexLock lock(mutex_);
+    if (session_.get() != &session) return false;
+    for (const auto& [id, objects] : view_.open_intents()) visit(id, objects);
+    return true;
+  }
 
   // --- Changes that are not in the log ---
 

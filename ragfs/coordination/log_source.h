@@ -39,6 +39,8 @@ struct LogGrant {
   // just before the request. INT64_MAX if the backend has no record.
   int64_t valid_until_ns = INT64_MAX;
   std::string reason;  // for the mode `revalidate`: the cause and the remedy
+  // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
+  std::shared_ptr<InvalidationLog> lock_log = {};
 };
 
 // Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.

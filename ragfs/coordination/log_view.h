@@ -54,6 +54,7 @@ class LogView {
   // although check() accepts them here.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
   bool has_open_intents() const { return !open_intents_.empty(); }
+  const std::unordered_map<uint64_t, std::vector<ObjectId>>& open_intents() const { return open_intents_; }  // by ID
 
   // Forgets everything. Nothing is valid before the next apply().
   void reset(uint64_t epoch);

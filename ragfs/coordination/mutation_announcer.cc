@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/coordination/intent_lock.h"
 
 namespace ragfs {
 namespace {
@@ -13,6 +14,7 @@ namespace {
 constexpr int64_t kWriteRingTimeoutMs = 1'000;
 constexpr int64_t kBeginTimeoutMs = 30'000;
 constexpr int64_t kWriteRetryMs = 100;
+constexpr size_t kMaxSeenIntents = 16'384;
 
 // Returns false if `deadline` or an interrupt comes before `until`.
 bool sleep_before_deadline(Deadline until, Deadline deadline) {
@@ -62,44 +64,64 @@ void MutationAnnouncer::limit_objects(std::vector<ObjectId>& objects) const {
   if (objects.size() > kMaxLogObjects) objects = {options_.root};
 }
 
+void MutationAnnouncer::add_objects(std::vector<ObjectId>& objects, std::span<const ObjectId> added) const {
+  if (objects.size() + added.size() > kMaxLogObjects) objects = {options_.root};
+  objects.insert(objects.end(), added.begin(), added.end());
+}
+
+int64_t MutationAnnouncer::ms_since_first_seen(uint64_t intent_id) {
+  const int64_t now_ns = boot_clock().monotonic_ns();
+  const MutexLock lock(mutex_);
+  if (first_seen_ns_.size() == kMaxSeenIntents) first_seen_ns_.clear();  // can only prolong a wait
+  return (now_ns - first_seen_ns_.try_emplace(intent_id, now_ns).first->second) / kNsPerMs;
+}
+
 Result<std::unique_ptr<MutationAnnouncer::IntentState>> MutationAnnouncer::begin(std::vector<ObjectId> objects,
                                                                                  std::vector<ObjectId> covering,
                                                                                  Deadline deadline) {
-  deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
   auto intent = std::make_unique<IntentState>();
   limit_objects(objects);
   intent->entry = {.kind = LogEntryKind::intent, .objects = std::move(objects), .ttl_ms = kIntentTtlMs};
   if (!covering.empty()) covering.push_back(options_.root);
-  while (true) {
+  intent->covering = std::move(covering);
+  if (Result<void> announced = announce(*intent, deadline); !announced) return std::unexpected(announced.error());
+  return intent;
+}
+
+Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline) {
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kBeginTimeoutMs));
+  for (const LogSession* failed = nullptr;; failed = intent.session.get()) {
     // Only commit() needs a lease. A recent epoch is enough here, which saves a request if the record is missing.
     const int64_t recently_ns = options_.clock->monotonic_ns() - kLeaseMs * kNsPerMs;
-    auto session = epochs_.session_for_write(recently_ns, intent->session.get(), deadline);
+    auto session = epochs_.session_for_write(recently_ns, failed, deadline);
     if (!session) return not_announced(session.error());
-    const bool is_repeated = *session == intent->session;
-    intent->session = *std::move(session);
-    if (const auto waited = wait_for_foreign_readers(*intent->session, deadline); !waited) {
+    const bool is_repeated = session->get() == failed;
+    intent.session = *std::move(session);
+    if (const auto waited = wait_for_foreign_readers(*intent.session, deadline); !waited) {
       return not_announced(waited.error());
     }
-    const Result<void> appended = append_intent(*intent, covering, deadline);
-    if (appended) return intent;
+    const Result<void> appended = append_intent(intent, deadline);
+    if (appended) return {};
     if (caller_gave_up(deadline) || (is_repeated && !sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline))) {
       return not_announced(appended.error());
     }
   }
 }
 
-Result<void> MutationAnnouncer::append_intent(IntentState& intent, const std::vector<ObjectId>& covering,
-                                              Deadline deadline) {
+Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline deadline) {
   intent.end_watch();
   // Each attempt has a new ID, because a delayed copy of an intent could reopen it after its expiry.
   intent.entry.id = follower_.next_id();
+  intent.sent_ns = boot_clock().monotonic_ns();
+  intent.seen_by_all = Deadline::never();
   if (intent.session->grant.log == nullptr) return {};
-  if (options_.caches && !covering.empty()) {
-    follower_.begin_watch(intent.entry.id, covering);
+  if (options_.caches && !intent.covering.empty()) {
+    follower_.begin_watch(intent.entry.id, intent.covering);
     intent.watcher = &follower_;
   }
-  const Result<LogReply> reply = follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline);
+  Result<LogReply> reply = follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline);
   if (!reply) return std::unexpected(reply.error());
+  intent.reply = *std::move(reply);
   intent.seen_by_all = after_read_lease(*intent.session);
   return {};
 }
@@ -147,10 +169,11 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   if (session.grant.log == nullptr) return Appended{};
   if (may_land_for_ms > 0 && rule_enabled(Rule::kLateCallIntent)) {
     // This second intent is never committed, so the objects stay uncached until the call can no longer land.
-    const LogEntry late{.kind = LogEntryKind::intent,
-                        .id = follower_.next_id(),
-                        .objects = intent.entry.objects,
-                        .ttl_ms = may_land_for_ms};
+    LogEntry late{.kind = LogEntryKind::intent,
+                  .id = follower_.next_id(),
+                  .objects = intent.entry.objects,
+                  .ttl_ms = may_land_for_ms};
+    if (intent.is_lock) add_objects(late.objects, {&IntentLock::kLateCallObject, 1});
     const Result<LogReply> reply = follower_.exchange(session, &late, kWriteRingTimeoutMs, deadline);
     if (!reply) return std::unexpected(reply.error());
   }

@@ -8,6 +8,7 @@
 
 #include <memory>
 #include <span>
+#include <unordered_map>
 #include <vector>
 
 #include "ragfs/coordination/epoch_tracker.h"
@@ -21,6 +22,10 @@ struct Coordinator::Intent::State {
 
   std::shared_ptr<LogSession> session;  // in which the intent was appended
   LogEntry entry;
+  std::vector<ObjectId> covering;  // see Coordinator::begin()
+  bool is_lock = false;            // it has an IntentLock, which uses the next two
+  LogReply reply;                  // to the intent, or to a later poll
+  int64_t sent_ns = 0;             // of the intent, on boot_clock()
   Deadline seen_by_all;            // one read lease after the reply to the intent
   LogFollower* watcher = nullptr;  // nullptr if nothing is written through
 };
@@ -38,6 +43,19 @@ class MutationAnnouncer {
   Result<Coordinator::Committed> commit(IntentState& intent, std::span<const ObjectId> discovered,
                                         int64_t may_land_for_ms, Deadline deadline);
 
+  // --- For IntentLock ---
+
+  LogFollower& follower() const { return follower_; }
+  // These append the intent with a new ID: in the current epoch, and in the intent's own. Errors: as begin().
+  Result<void> announce(IntentState& intent, Deadline deadline);
+  Result<void> append_intent(IntentState& intent, Deadline deadline);
+  // Like EpochTracker::session_for_write() for the present, but retries until the deadline.
+  Result<std::shared_ptr<LogSession>> confirm_session(const LogSession* failed, Deadline deadline);
+  // Appends a few objects. If they do not fit, the root's subtree replaces the previous ones.
+  void add_objects(std::vector<ObjectId>& objects, std::span<const ObjectId> added) const;
+  // The time since the first call for this intent.
+  int64_t ms_since_first_seen(uint64_t intent_id);
+
  private:
   struct Appended {
     Coordinator::Committed committed;
@@ -47,15 +65,14 @@ class MutationAnnouncer {
 
   // Replaces more than kMaxLogObjects objects by the root's subtree.
   void limit_objects(std::vector<ObjectId>& objects) const;
-  Result<void> append_intent(IntentState& intent, const std::vector<ObjectId>& covering, Deadline deadline);
   Result<Appended> append_commit(IntentState& intent, const LogSession& session, int64_t may_land_for_ms,
                                  Deadline deadline);
-  // Like EpochTracker::session_for_write() for the present, but retries until the deadline.
-  Result<std::shared_ptr<LogSession>> confirm_session(const LogSession* failed, Deadline deadline);
 
   const CoordinatorOptions& options_;
   LogFollower& follower_;
   EpochTracker& epochs_;
+  Mutex mutex_;
+  std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);  // by intent; bounded
 };
 
 }  // namespace ragfs

@@ -39,9 +39,9 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
     if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);
     return locks_->hold(requests, timeout_ms_);
   }
-  Result<void> covered = locks_->check_covers(ctx.lease_ref, requests);
+  auto covered = locks_->check_covers(ctx.lease_ref, requests);
   if (!covered) return std::unexpected(std::move(covered.error()));
-  return PathLocks::Guard();
+  return PathLocks::Guard{{}, *std::move(covered)};
 }
 
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
@@ -67,27 +67,27 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->create(ctx, path);
+  return inner_->create(guard->granted.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
-  return locks_->remove(*inner_, ctx, path, /*recursive=*/false);
+  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/false);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock(ctx, {{path, PathLockKind::subtree}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return locks_->remove(*inner_, ctx, path, /*recursive=*/true);
+  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/true);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write(ctx, path, data, offset, flag);
+  return inner_->write(guard->granted.bound(ctx), path, data, offset, flag);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -98,8 +98,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
-  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
-  if (guard) return inner_->write_many(ctx, items);
+  Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
+  if (guard) return inner_->write_many(guard->granted.bound(ctx), items);
   // FileSystem::write_many() calls this class's write() for each item, so each item is locked and fails separately.
   return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
@@ -108,33 +108,33 @@ Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView 
                                                    WriteFlag flag) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write_from(ctx, path, source, flag);
+  return inner_->write_from(guard->granted.bound(ctx), path, source, flag);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_write(ctx, path, expected, replacement);
+  return inner_->compare_and_write(guard->granted.bound(ctx), path, expected, replacement);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                            std::string_view expected) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_remove(ctx, path, expected);
+  return inner_->compare_and_remove(guard->granted.bound(ctx), path, expected);
 }
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->truncate(ctx, path, size);
+  return inner_->truncate(guard->granted.bound(ctx), path, size);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->touch(ctx, path);
+  return inner_->touch(guard->granted.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
@@ -149,7 +149,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   // renewed, because a renewal could recreate a lock file at its old path.
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
-  FlaggedResult<void> renamed = inner_->rename(ctx, from, to);
+  FlaggedResult<void> renamed = inner_->rename(guard->granted.bound(ctx), from, to);
   if (renamed) removal->renamed_to(to);  // deletes the moved lock files
   return renamed;
 }
@@ -157,7 +157,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   Result<PathLocks::Guard> guard = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->replace(ctx, from, to);
+  return inner_->replace(guard->granted.bound(ctx), from, to);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -171,8 +171,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
-  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
-  if (guard) return inner_->copy_many(ctx, items);
+  Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
+  if (guard) return inner_->copy_many(guard->granted.bound(ctx), items);
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
   return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
 }
@@ -186,7 +186,7 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->copy(ctx, from, to);
+  return inner_->copy(guard->granted.bound(ctx), from, to);
 }
 
 }  // namespace ragfs

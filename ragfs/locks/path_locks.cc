@@ -62,7 +62,8 @@ Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> reques
   return std::unexpected(std::move(granted.error()));
 }
 
-Result<void> PathLocks::check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests) {
+Result<LeaseManager::Hold> PathLocks::check_covers(std::string_view lease_ref,
+                                                   std::span<const PathLockRequest> requests) {
   return leases().check_covers(lease_ref, to_lease_requests(requests, /*make_parents=*/false));
 }
 

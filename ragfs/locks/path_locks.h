@@ -55,7 +55,7 @@ class PathLocks {
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
   // Used instead of hold() for a mutation under a lease: checks that the lease is valid and covers `requests`.
   // Errors: as LeaseManager::check_covers().
-  Result<void> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
+  Result<LeaseManager::Hold> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
   FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive);

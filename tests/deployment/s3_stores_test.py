@@ -49,7 +49,7 @@ def test_stores_without_conditional_writes(minio, tmp_path):
         with endpoint(without(minio, headers, ignore)) as url:
             results, log = module_calls(url, prefix, [["write", "/local/f", "one"], ["mv", "/local/f", "/local/g"]],
                                         MEMORY_LOCKS)
-            assert not errors(results) and "atomic only within this process" in log, (results, log)
+            assert not errors(results) and "atomic only among the processes" in log, (results, log)
             options = cli(tmp_path, url, prefix)
             assert "exists" in ragfs(*options, "write", "--create-new", "/local/g", "lost").stderr
             succeeds(*options, "touch", "/local/g")

@@ -28,15 +28,15 @@
 
 namespace ragfs::s3 {
 
-// Object metadata set by conditional writes: the random ID of this write, then those of earlier writes, newest first.
-// If a response is lost, the retry may fail its precondition. The IDs then show whether the first attempt succeeded.
+// Object metadata: the ID of the write and, after If-Match, those of the writes that it builds on, newest first. The
+// IDs show whether a write without a proper response was applied (outcome_checks.h).
 inline constexpr const char* kWriteIdHeader = "x-amz-meta-ragfs-write";
 
 struct ObjectMeta {
   uint64_t size = 0;
   int64_t mtime_ns = 0;
   std::string etag;
-  std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if the write was unconditional
+  std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if another program wrote it
   bool exact = true;      // false if mtime_ns was not read back from the store and is an estimate
   FileMeta file_meta() const;
 };
@@ -172,10 +172,11 @@ class Bucket {
     std::function<S3Request(size_t)> part;
     // Optional. Loads some parts from `first` on, and returns their number. They are all sent before the next call.
     std::function<Result<size_t>(size_t first)> load = {};
+    // Optional. Runs after the last part; an error aborts the upload.
+    std::function<Result<void>(RequestGroup&)> verify = {};
   };
   // A write whose response has not been interpreted yet.
   struct SentWrite {
-    std::string id;  // see kWriteIdHeader; empty for an unconditional write
     Result<S3Response> response;
     ObjectMeta meta;
     bool confirm = true;  // see PutOptions
@@ -184,14 +185,13 @@ class Bucket {
   std::vector<Result<void>> prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const;
   // Runs a multipart upload: creates it, sends the parts, and completes it. Aborts it after a failure.
   SentWrite send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
-  Result<S3Response> send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
-                                 SentWrite& sent) const;
+  Result<S3Response> send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options) const;
   // Returns the ETags of the parts, in order.
   Result<std::vector<std::string>> send_parts(RequestGroup& group, const Upload& upload,
                                               const std::string& upload_id) const;
   // Sends a put that exceeds S3Config::part_bytes as a multipart upload.
   SentWrite send_large(TrackedCall& call, const Put& put) const;
-  // Returns the outcome of each write. Sends a HEAD where the modification time or the write IDs are needed.
+  // Returns the outcome of each write. Sends a HEAD where the modification time is needed.
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
   PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;

@@ -1,7 +1,6 @@
 // Bucket methods that modify objects: single and multipart uploads, deletes and server-side copies.
 //
-// RequestGroup retries requests. If S3Response::has_unknown_attempt is set, an earlier attempt may have been applied
-// without a response, and may itself have caused the 404 or 412 of the retry.
+// Each request that changes an object has an outcome check (outcome_checks.h), so that no retry applies it twice.
 //
 // A store is assumed to have every StoreFeature until a response shows otherwise. Such a response marks the feature as
 // missing, so the code tests the feature again after a request to decide whether to use the fallback.
@@ -12,8 +11,8 @@
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/hierarchy.h"
+#include "ragfs/backends/s3/outcome_checks.h"
 #include "ragfs/base/encoding.h"
-#include "ragfs/base/random.h"
 #include "ragfs/clients/s3/signature.h"
 
 namespace ragfs::s3 {
@@ -23,7 +22,6 @@ constexpr size_t kMaxDeleteBatchKeys = 1000;
 constexpr size_t kMaxParts = 10'000;
 constexpr uint64_t kMaxLoadedBytes = 64 << 20;  // of a DataSource, unless one part is larger
 constexpr int kMaxCopyAttempts = 5;
-constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 UUIDs of 36 bytes, with commas; S3 allows 2 KB of user metadata
 
 // Stores backed by a file system reject a name that would be both a file and a directory. Their error codes differ.
 std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
@@ -33,17 +31,11 @@ std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
   return std::nullopt;
 }
 
-// Builds the headers of a write. For a conditional write, sets `id` to a new write ID and prepends it to the IDs of the
-// replaced object (kWriteIdHeader). The ID can thus be found even after later conditional writes.
-Pairs write_headers(const PutOptions& options, std::string& id) {
+Pairs write_headers(const PutOptions& options, const std::string& write_ids) {
   Pairs headers;
   headers.emplace_back("content-type",
                        options.content_type.empty() ? "application/octet-stream" : options.content_type);
-  if (options.is_conditional()) {
-    id = random_uuid();
-    const std::string ids = options.write_ids.empty() ? id : id + "," + options.write_ids;
-    headers.emplace_back(kWriteIdHeader, ids.substr(0, kMaxWriteIdBytes));
-  }
+  if (!write_ids.empty()) headers.emplace_back(kWriteIdHeader, write_ids);
   return headers;
 }
 
@@ -58,6 +50,13 @@ void add_conditions(const PutOptions& options, S3Request& request) {
   request.conditions_are_optional = options.may_drop_condition;
   if (options.only_new) headers.emplace_back("if-none-match", "*");
   if (!options.only_if_etag.empty()) headers.emplace_back("if-match", fmt::format("\"{}\"", options.only_if_etag));
+}
+
+// The ETag in the successful response to a write.
+std::string stored_etag(const S3Response& response) {
+  if (response.listed) return response.listed->etag;
+  if (response.http.body.empty()) return std::string(without_quotes(response.http.header("etag")));
+  return parse_stored(response.http.body).value_or(StoredObject()).etag;
 }
 
 // The ETag that S3 gives to an object that consists of these parts.
@@ -98,13 +97,16 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
     if (!status) return std::unexpected(status.error());
     first += *count;
   }
+  if (const Result<void> valid = upload.verify ? upload.verify(group) : Result<void>(); !valid) {
+    return std::unexpected(valid.error());
+  }
   return etags;
 }
 
-Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
-                                       SentWrite& sent) const {
+Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options) const {
   S3Request begin{.method = "POST", .key = upload.key, .query = {{"uploads", ""}}};
-  begin.headers = write_headers(options, sent.id);
+  const std::string write_ids = new_write_ids(options);
+  begin.headers = write_headers(options, write_ids);
   Result<S3Response> response = group.run(std::move(begin));
   if (response && response->is_not_implemented()) endpoint_->features.set_missing(StoreFeature::multipart_upload);
   if (!response || !response->ok()) return response;
@@ -117,22 +119,9 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
     complete.query = {{"uploadId", *upload_id}};
     add_conditions(options, complete);
+    complete.check_outcome = write_check(*this, upload.key, options, write_ids, [&] { return multipart_etag(*etags); });
     response = group.run(std::move(complete));
-    if (response && response->ok()) {
-      if (const Result<StoredObject> stored = parse_stored(response->http.body)) sent.meta.etag = stored->etag;
-      return response;
-    }
-    if (response && response->status == 404 && response->has_unknown_attempt) {
-      // Either an earlier attempt completed the upload, or the store has lost it. For a conditional write, status 412
-      // makes resolve_write() check the write ID.
-      response->status = sent.id.empty() ? 200 : 412;
-      if (!sent.id.empty()) return response;
-      sent.meta.etag = multipart_etag(*etags);
-      const Result<std::optional<ObjectMeta>> current = parse_head(group.run(head_request(upload.key)));
-      if (current && *current && (*current)->etag == sent.meta.etag) return response;
-      return fail(ErrorCode::network,
-                  fmt::format("s3 PUT {}: cannot confirm that the upload was completed; repeat it", upload.key));
-    }
+    if (response && response->ok() && !response->listed) return response;  // else another upload may have stored it
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
   group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
@@ -141,10 +130,10 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
 }
 
 Bucket::SentWrite Bucket::send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const {
-  SentWrite sent{"", fail(ErrorCode::internal, "not sent"), {}};
+  SentWrite sent{fail(ErrorCode::internal, "not sent"), {}};
   sent.meta.size = upload.size;
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-  sent.response = group ? send_upload(*group, upload, options, sent) : std::unexpected(group.error());
+  sent.response = group ? send_upload(*group, upload, options) : std::unexpected(group.error());
   return sent;
 }
 
@@ -201,7 +190,7 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
   for (size_t i = 0; i < puts.size(); ++i) {
     keys.push_back(puts[i].key);
     if (!prepared[i]) {
-      sent.push_back({"", std::unexpected(prepared[i].error()), {}});
+      sent.push_back({std::unexpected(prepared[i].error()), {}});
       continue;
     }
     const bool needs_parts = puts[i].source != nullptr;
@@ -210,20 +199,20 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
       if (needs_parts || can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
       sent.pop_back();  // the store has no multipart uploads; send the object with a single PUT
     }
-    sent.push_back({"", fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
+    sent.push_back({fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
     small.push_back(i);
   }
   const auto make_request = [&](size_t n) {
     const Put& put = puts[small[n]];
     S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
-    request.headers = write_headers(put.options, sent[small[n]].id);
+    const std::string write_ids = put.key.ends_with('/') ? "" : new_write_ids(put.options);
+    request.headers = write_headers(put.options, write_ids);
+    request.check_outcome = write_check(*this, put.key, put.options, write_ids, [&put] { return md5_hex(put.data); });
     add_conditions(put.options, request);
     return request;
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
-    SentWrite& entry = sent[small[n]];
-    entry.response = std::move(response);
-    if (entry.response) entry.meta.etag = without_quotes(entry.response->http.header("etag"));
+    sent[small[n]].response = std::move(response);
     return {};
   };
   if (!small.empty()) {
@@ -243,10 +232,7 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
   std::vector<size_t> to_check;
   for (size_t i = 0; i < sent.size(); ++i) {
     const Result<S3Response>& response = sent[i].response;
-    if (!response) continue;
-    const bool needs_head = response->ok() ? config().confirm_writes && sent[i].confirm
-                                           : response->status == 412 && response->has_unknown_attempt;
-    if (needs_head) to_check.push_back(i);
+    if (response && response->ok() && config().confirm_writes && sent[i].confirm) to_check.push_back(i);
   }
   send_all(
       ctx, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
@@ -261,24 +247,16 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
 Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
   if (!sent.response) return std::unexpected(sent.response.error());
   const S3Response& response = *sent.response;
-  if (response.status == 412) {  // Precondition Failed
-    // The precondition may have failed because an earlier attempt of this same write succeeded.
-    if (response.has_unknown_attempt && !current) return std::unexpected(current.error());
-    const size_t position =
-        response.has_unknown_attempt && *current ? (*current)->write_ids.find(sent.id) : std::string::npos;
-    if (position == std::string::npos) return std::nullopt;
-    if (position == 0) return current;  // this write is the newest
-    // This write succeeded, but the HEAD describes a later one.
-    return ObjectMeta{.size = sent.meta.size, .exact = false};
-  }
+  if (response.status == 412) return std::nullopt;  // Precondition Failed
   if (!response.ok()) {
     if (const auto conflict = file_directory_conflict(response)) return fail(*conflict, key);
     return std::unexpected(error_of(response, "PUT " + key, config()));
   }
+  sent.meta.etag = stored_etag(response);
   // The write succeeded, even if the HEAD failed or saw another version.
   if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) return current;
   sent.meta.exact = false;
-  sent.meta.mtime_ns = parse_http_time(response.http.header("date"));
+  sent.meta.mtime_ns = response.listed ? response.listed->mtime_ns : parse_http_time(response.http.header("date"));
   return sent.meta;
 }
 
@@ -287,6 +265,7 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
   S3Request put{.method = "PUT", .key = key + "/", .body = body};
   put.headers.emplace_back("content-type", "application/octet-stream");
   add_conditions({.only_new = true, .may_drop_condition = true}, put);
+  put.check_outcome = write_check(*this, put.key, {}, "", {});
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
   const size_t head_id = group->start(head_request(key));
@@ -307,14 +286,11 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
-  const Result<S3Response> response = group->run(delete_request(key, only_if_etag));
-  if (response && response->status == 412) {
-    // Some stores give this status for a missing key, which an earlier attempt of this request may have deleted.
-    if (!response->has_unknown_attempt) return false;
-    const auto current = parse_head(group->run(head_request(key)));
-    // Reports success only if the HEAD shows that the key no longer exists.
-    return current && !*current;
-  }
+  const ListedObject object{.key = key, .etag = only_if_etag};
+  S3Request request = delete_request(key, only_if_etag);
+  request.check_outcome = delete_check(*this, {&object, 1});
+  const Result<S3Response> response = group->run(std::move(request));
+  if (response && response->status == 412) return false;
   if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
   return true;
 }
@@ -333,12 +309,14 @@ Result<void> Bucket::check_delete(const Result<S3Response>& response, std::strin
 Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
                                        std::vector<FailedKey>& failed_keys) const {
   std::vector<std::string> bodies;
+  std::vector<OutcomeCheck> checks;
   for (size_t i = 0; i < objects.size(); i += kMaxDeleteBatchKeys) {
     const auto batch = objects.subspan(i, std::min(kMaxDeleteBatchKeys, objects.size() - i));
     bodies.push_back(make_delete_body(batch, only_unchanged));
+    checks.push_back(delete_check(*this, batch));
   }
   const auto make_request = [&](size_t i) {
-    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i]};
+    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i], .check_outcome = checks[i]};
     request.headers.emplace_back("content-md5", md5_base64(bodies[i]));
     return request;
   };
@@ -348,7 +326,7 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
         if (response && (response->is_not_implemented() || response->status == 400 || response->status == 404)) {
           return fail(ErrorCode::not_supported, "DeleteObjects");
         }
-        if (Result<void> status = check_delete(response, "(batch)"); !status) return status;
+        if (Result<void> status = check_delete(response, "(batch)"); !status || response->listed) return status;
         const Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
         if (!failed) return std::unexpected(failed.error());
         for (const FailedKey& key : *failed) {
@@ -362,7 +340,9 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
 Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const ListedObject> objects,
                                          bool only_unchanged, std::vector<FailedKey>& failed_keys) const {
   const auto make_request = [&](size_t i) {
-    return delete_request(objects[i].key, only_unchanged ? objects[i].etag : "");
+    S3Request request = delete_request(objects[i].key, only_unchanged ? objects[i].etag : "");
+    request.check_outcome = delete_check(*this, objects.subspan(i, 1));
+    return request;
   };
   return run_requests(group, objects.size(), make_request,
                       [&](size_t i, const Result<S3Response>& response) -> Result<void> {
@@ -377,7 +357,10 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
   if (!group) return std::unexpected(std::move(group.error()));
   std::vector<FailedKey> failed_keys;
-  const bool in_batches = config().batch_delete && !endpoint_->features.lacks(StoreFeature::batch_delete);
+  const bool needs_single_conditions =
+      only_unchanged && !group->excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
+  const bool in_batches =
+      config().batch_delete && !needs_single_conditions && !endpoint_->features.lacks(StoreFeature::batch_delete);
   Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
     // If the batch had ETag conditions, the store may still support batches without them.
@@ -418,6 +401,9 @@ S3Request Bucket::copy_request(const std::string& from, const std::string& to) c
 Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> response) const {
   if (!response) return std::unexpected(std::move(response.error()));
   if (const auto conflict = file_directory_conflict(*response)) return fail(*conflict, copy.to);
+  if (const std::optional<ListedObject>& found = response->listed) {
+    return ObjectMeta{.size = copy.size, .mtime_ns = found->mtime_ns, .etag = found->etag};
+  }
   // A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored an empty object.
   if (response->is_not_implemented() || (response->ok() && response->http.body.empty())) {
     endpoint_->features.set_missing(StoreFeature::copy);
@@ -456,7 +442,12 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vecto
       return results;
     }
     (void)run_requests(
-        *group, small.size(), [&](size_t n) { return copy_request(copies[small[n]].from, copies[small[n]].to); },
+        *group, small.size(),
+        [&](size_t n) {
+          S3Request request = copy_request(copies[small[n]].from, copies[small[n]].to);
+          request.check_outcome = copy_check(*this, copies[small[n]]);
+          return request;
+        },
         [&](size_t n, Result<S3Response> response) -> Result<void> {
           Result<ObjectMeta>& result = results[small[n]];
           result = parse_copy(copies[small[n]], std::move(response));
@@ -518,7 +509,14 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
   if (!source) return std::unexpected(source.error());
   const PutOptions options{.content_type = std::string(source->ok() ? source->http.header("content-type") : "")};
   std::vector<SentWrite> sent;
-  sent.push_back(send_upload(call, {copy.to, copy.size, parts, part}, options));
+  Upload upload{copy.to, copy.size, parts, part};
+  upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts
+    const Result<std::optional<ObjectMeta>> now = parse_head(group.run(head_request(copy.from)));
+    if (!now) return std::unexpected(now.error());
+    if (*now && (copy.etag.empty() || (*now)->etag == copy.etag)) return {};
+    return fail(ErrorCode::io, copy.from + " was modified concurrently during the copy");
+  };
+  sent.push_back(send_upload(call, upload, options));
   PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
   if (!result) return std::unexpected(std::move(result.error()));
   if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <charconv>
 #include <deque>
 
@@ -11,28 +10,23 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
+#include "ragfs/coordination/intent_lock.h"
+#include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs::s3 {
 namespace {
 
 constexpr int64_t kInitialBackoffMs = 50;
 constexpr int64_t kMaxBackoffMs = 5'000;
-constexpr int64_t kSlowTimeoutFactor = 15;     // multiplies the stall timeout of is_slow requests
-constexpr int kMaxStalledAttempts = 2;         // each one takes a whole stall timeout
+constexpr int64_t kSlowTimeoutFactor = 15;  // multiplies the stall timeout of is_slow requests
+constexpr int kMaxStalledAttempts = 2;      // each one takes a whole stall timeout
+constexpr int64_t kLockCheckMs = 250;
 constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
 
 // Exponential backoff. Half of the delay is random, so that callers that failed together do not retry together.
 int64_t backoff_ms(int attempt) {
   const int64_t full = std::min(kInitialBackoffMs << std::min(attempt - 1, 10), kMaxBackoffMs);
   return full / 2 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(full / 2 + 1));
-}
-
-bool is_transient(int status, const std::optional<S3Error>& error) {
-  if (status == 408 || status == 429 || status >= 500) return status != 501;
-  if (!error) return false;
-  // Concurrent conditional writes (409), or a request body that was sent too slowly (400).
-  return error->code == "ConditionalRequestConflict" || error->code == "OperationAborted" ||
-         error->code == "RequestTimeout";
 }
 
 std::string describe_request(const S3Request& request) {
@@ -55,11 +49,6 @@ bool changes_objects(const S3Request& request) {
   // "POST ?uploads" only begins a multipart upload. A PUT or DELETE with a query uploads a part or aborts an upload.
   if (request.method == "POST") return request.query.front().first != "uploads";
   return request.method != "GET" && request.method != "HEAD" && request.query.empty();
-}
-
-// The session token was rejected. InvalidTokenId is MinIO's code.
-bool is_token_error(std::string_view code) {
-  return code == "ExpiredToken" || code == "InvalidToken" || code == "InvalidTokenId" || code == "TokenRefreshRequired";
 }
 
 bool has_name(const Pairs& pairs, std::string_view name) {
@@ -115,11 +104,6 @@ void apply_ignored_range(const S3Request& request, S3Response& response) {
 
 }  // namespace
 
-bool S3Response::is_not_implemented() const {
-  const std::string_view code = error ? std::string_view(error->code) : "";
-  return status == 501 || status == 405 || code == "NotImplemented" || code == "NotSupported";
-}
-
 Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source, HttpLimits limits)
     : config(settings),
       key_base(KeyCodec(settings.prefix, "").base()),
@@ -156,59 +140,23 @@ struct RequestGroup::PendingRequest {
   int stalled_attempts = 0;
   bool auth_corrected = false;
   bool in_flight = false;
-  bool has_unknown_attempt = false;
+  Attempts attempts;
+  bool needs_check = false;   // the request's OutcomeCheck must run before the next attempt, and before its result
+  bool is_undecided = false;  // that check has failed
+  Error last_error;
   int64_t due_ns = 0;  // earliest monotonic time of the next attempt
   int64_t sent_ns = 0;
   std::optional<Result<S3Response>> result;
-};
 
-Error error_of(const S3Response& response, std::string_view operation, const S3Config& config) {
-  const std::string code = response.error ? response.error->code : fmt::format("status {}", response.status);
-  std::string detail = response.error ? response.error->message : std::string();
-  while (detail.ends_with('.')) detail.pop_back();
-  const auto make_error = [&](ErrorCode kind, std::string_view advice) {
-    std::string text = fmt::format("s3 {}: {}{}{}", operation, code, detail.empty() ? "" : ": ", detail);
-    if (!advice.empty()) text += fmt::format("; {}", advice);
-    return Error{kind, std::move(text)};
-  };
-  if (code == "NoSuchBucket") {
-    return make_error(ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket));
+  bool is_queued() const { return !in_flight && !result && !needs_check; }
+  // Notes an attempt that may have been applied.
+  void add_doubt(bool is_unanswered, bool is_throttled) {
+    attempts.were_rejected = false;
+    attempts.were_throttled = attempts.were_throttled && is_throttled;
+    if (is_unanswered) ++attempts.unanswered;
+    needs_check = request.check_outcome != nullptr;
   }
-  if (code == "SignatureDoesNotMatch") {
-    return make_error(ErrorCode::permission_denied,
-                      "check the secret access key, and that no proxy changes the path or a header such as Host");
-  }
-  if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
-    return make_error(ErrorCode::permission_denied, "check the access key ID");
-  if (is_token_error(code)) return make_error(ErrorCode::permission_denied, "renew the session token");
-  if (code == "RequestTimeTooSkewed")
-    return make_error(ErrorCode::permission_denied, "synchronize this machine's clock");
-  std::string region(response.http.header("x-amz-bucket-region"));
-  if (region.empty() && response.error) region = response.error->region;
-  const bool misdirected = response.status == 301 || code == "AuthorizationHeaderMalformed" || response.status == 307;
-  if (misdirected) {
-    return make_error(ErrorCode::config, region.empty()
-                                             ? "check region and endpoint"
-                                             : fmt::format("the bucket is in region {}; set region to it", region));
-  }
-  if (response.status == 401 || response.status == 403) {
-    Error error = make_error(ErrorCode::permission_denied,
-                             fmt::format("check the credentials and their permissions on bucket {}", config.bucket));
-    if (code == "AccessDenied") error.sys_errno = EACCES;
-    return error;
-  }
-  if (response.status == 407) return make_error(ErrorCode::config, "add the proxy's credentials to http_proxy");
-  if (response.status == 413) {
-    return make_error(
-        ErrorCode::full,
-        fmt::format("raise the request size limit of the proxy or store to part_bytes ({})", config.part_bytes));
-  }
-  if (response.status == 404) return make_error(ErrorCode::not_found, "");
-  if (code == "KeyTooLongError") return make_error(ErrorCode::invalid_path, "");
-  if (code == "EntityTooLarge" || response.status == 507) return make_error(ErrorCode::full, "");
-  if (response.is_not_implemented()) return make_error(ErrorCode::not_supported, "");
-  return make_error(ErrorCode::io, "");
-}
+};
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
   Result<HttpSessionPool::Lease> session = endpoint.sessions.acquire(ctx.deadline);
@@ -223,7 +171,11 @@ Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) 
 }
 
 RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
-    : endpoint_(&endpoint), deadline_(ctx.deadline), cancelled_(ctx.cancelled), session_(std::move(session)) {}
+    : endpoint_(&endpoint),
+      deadline_(ctx.deadline),
+      cancelled_(ctx.cancelled),
+      locks_{.lock_expiry = ctx.lock_expiry, .intent_lock = ctx.intent_lock},
+      session_(std::move(session)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
 
@@ -242,6 +194,7 @@ size_t RequestGroup::start(S3Request request) {
                                                   "normalize_encoding_chars",
                                                   describe_request(request)));
   }
+  pending->stalled_attempts = prior_stalls_;
   pending->request = std::move(request);
   const size_t id = ++last_id_;
   pending_.emplace(id, std::move(pending));
@@ -253,7 +206,7 @@ void RequestGroup::send_due() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (auto& [id, pending] : pending_) {
     if (in_flight_ >= max_parallel()) return;
-    if (!pending->in_flight && !pending->result && pending->due_ns <= now_ns) send(id, *pending);
+    if (pending->is_queued() && pending->due_ns <= now_ns) send(id, *pending);
   }
 }
 
@@ -264,6 +217,12 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
     pending.result = std::unexpected(std::move(credentials.error()));
     return;
   }
+  const bool confirms = locks_.intent_lock != nullptr && changes_objects(pending.request);
+  Result<void> allowed = confirms ? locks_.intent_lock->confirm(deadline_) : Result<void>();
+  if (allowed) allowed = check_lock(locks_);
+  if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
+  if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
+  if (pending.attempt == 0) pending.attempts.first_sent_wall_ns = Clock::system().wall_ns();
   pending.signed_with = *std::move(credentials);
   const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
   const std::string date = amz_date(now_s);
@@ -329,8 +288,8 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
 bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response) {
   const std::optional<StoreFeature> feature =
       response.is_not_implemented() ? optional_feature_of(pending.request) : std::nullopt;
-  // If PUT conditions are known to work, another part of the request was rejected. Removing them would not help.
-  if (!feature || (pending.request.method == "PUT" && endpoint_->features.put_conditions_verified)) return false;
+  // If the condition is known to work, another part of the request was rejected. Removing it would not help.
+  if (!feature || endpoint_->features.enforces(*feature)) return false;
   endpoint_->features.set_missing(*feature);
   remove_optional_feature(pending.request);
   pending.query = canonical_query(pending.request.query);
@@ -362,6 +321,7 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
 void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
+  pending.last_error = error;
   const int64_t wait_ms = std::max(backoff_ms(pending.attempt), min_delay_ms);
   const bool exhausted =
       pending.attempt >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
@@ -393,7 +353,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     case HttpFault::stalled:
       ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
       if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
-      pending.has_unknown_attempt = true;
+      pending.add_doubt(/*is_unanswered=*/true, /*is_throttled=*/false);
       const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
       return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
   }
@@ -405,12 +365,19 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     Namespace unknown = Namespace::unknown;
     known.compare_exchange_strong(unknown, namespace_of_server(response.http.header("server")));
   }
-  if (response.status >= 300 || pending.request.is_slow) response.error = parse_error(response.http.body);
+  if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
+    response.error = parse_error(response.http.body);
+  if (response.ok() && !response.error && pending.request.check_outcome && !proves_success(pending.request, response)) {
+    response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
+  }
   if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
   if (is_transient(response.status, response.error)) {
     const bool busy = response.status == 429 || response.status == 503;
     ++(busy ? stats.throttled : stats.server_errors);
-    pending.has_unknown_attempt = pending.has_unknown_attempt || (!busy && response.status >= 500);
+    // Any other 503 may come from a proxy that has passed the request on.
+    const bool is_throttled =
+        response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
+    pending.add_doubt(/*is_unanswered=*/response.status == 502 || response.status == 504, is_throttled);
     const std::string_view retry_after = response.http.header("retry-after");
     int64_t retry_after_s = 0;
     std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
@@ -424,46 +391,99 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     return;
   }
   apply_ignored_range(pending.request, response);
-  response.has_unknown_attempt = pending.has_unknown_attempt;
+  response.has_unknown_attempt = !pending.attempts.were_rejected;
+  pending.needs_check = pending.request.check_outcome && !response.ok();
   pending.result = std::move(response);
 }
 
 int64_t RequestGroup::next_due_ns() const {
   int64_t next_ns = deadline_.at_monotonic_ns();
   for (const auto& [id, pending] : pending_) {
-    if (!pending->in_flight && !pending->result) next_ns = std::min(next_ns, pending->due_ns);
+    if (pending->is_queued()) next_ns = std::min(next_ns, pending->due_ns);
   }
   return next_ns;
+}
+
+bool RequestGroup::excludes_writers() const {
+  return locks_.lock_expiry != nullptr || (locks_.intent_lock != nullptr && locks_.intent_lock->is_exclusive());
+}
+
+Result<void> RequestGroup::check_locks() {
+  const Result<void> held = check_lock(locks_);
+  return held && locks_.intent_lock != nullptr ? locks_.intent_lock->renew() : held;
+}
+
+void RequestGroup::receive(const PendingRequest& awaited) {
+  // At the concurrency limit, a due request cannot be sent until another one finishes.
+  const bool full = in_flight_ >= max_parallel();
+  Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
+  if (awaited.needs_check) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns));
+  if (locks_.intent_lock != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
+  for (auto& done : session_->wait(next_interrupt_check(until))) {
+    if (const auto found = pending_.find(done.id); found != pending_.end()) {
+      finish(*found->second, std::move(done.response));
+    } else {
+      --in_flight_;  // an interrupted wait() has abandoned this request
+    }
+  }
+}
+
+void RequestGroup::check_outcome(PendingRequest& pending) {
+  Result<std::optional<S3Response>> outcome = fail(ErrorCode::timeout, "the store does not respond");
+  prior_stalls_ = pending.stalled_attempts;  // the check must not prolong the wait for a silent store
+  if (prior_stalls_ < kMaxStalledAttempts) outcome = pending.request.check_outcome(*this, pending.attempts);
+  prior_stalls_ = 0;
+  pending.needs_check = false;
+  if (outcome && *outcome) {
+    if ((*outcome)->ok() && pending.attempt == 1) pending.attempts.unanswered = 0;
+    pending.result = **std::move(outcome);
+  } else if (!outcome && !pending.attempts.were_rejected) {
+    pending.is_undecided = true;
+    const bool timed_out = outcome.error().code == ErrorCode::timeout;
+    pending.result = fail(timed_out ? ErrorCode::timeout : pending.last_error.code,
+                          fmt::format("{}; {}", pending.last_error.message, outcome.error().message));
+  }
+}
+
+void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
+  const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
+  const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
+  if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
+  if (flags_ != nullptr) flags_->outcome_unknown = true;
+  if (is_unanswered && locks_.intent_lock != nullptr) locks_.intent_lock->keep_until_expiry();
+  // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
+  if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {
+    result = std::unexpected(error_of(*result, describe_request(pending.request), endpoint_->config));
+  }
+  if (result) return;
+  // Any other error code would tell the caller that nothing changed.
+  const bool timed_out = result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::lock_conflict;
+  result = fail(timed_out ? ErrorCode::timeout : ErrorCode::network, "outcome unknown: " + result.error().message);
 }
 
 Result<S3Response> RequestGroup::wait(size_t id) {
   const auto it = pending_.find(id);
   PendingRequest& pending = *it->second;
-  while (!pending.result) {
+  while (!pending.result || pending.needs_check) {
     if (deadline_.expired() || should_abandon_wait()) {
       const std::string description = "s3 " + describe_request(pending.request);
-      pending.result = fail(pending.attempt == 0 ? ErrorCode::would_block : ErrorCode::timeout,
+      pending.result = fail(pending.attempt == 0 && !deadline_.expired() ? ErrorCode::would_block : ErrorCode::timeout,
                             fmt::format("{}: no response before the deadline", description));
       break;
     }
-    // At the concurrency limit, a due request cannot be sent until another one finishes.
-    const bool full = in_flight_ >= max_parallel();
-    const Deadline until = next_interrupt_check(full ? deadline_ : Deadline::at_ns(next_due_ns()));
-    for (auto& done : session_->wait(until)) {
-      if (const auto found = pending_.find(done.id); found != pending_.end()) {
-        finish(*found->second, std::move(done.response));
-      } else {
-        --in_flight_;  // an interrupted wait() has abandoned this request
-      }
+    if (Result<void> held = check_locks(); !held) {
+      pending.result = std::unexpected(std::move(held.error()));
+      break;
+    }
+    if (pending.needs_check && (pending.result || Deadline::at_ns(pending.due_ns).expired())) {
+      check_outcome(pending);
+    } else {
+      receive(pending);
     }
     send_due();
   }
   Result<S3Response> result = *std::move(pending.result);
-  if (pending.has_unknown_attempt || pending.in_flight) {
-    if (flags_ != nullptr && changes_objects(pending.request)) flags_->outcome_unknown = true;
-    // An attempt may have been applied. Any other error code would tell the caller that nothing changed.
-    if (!result && result.error().code != ErrorCode::timeout) result.error().code = ErrorCode::network;
-  }
+  report_unknown_outcome(pending, result);
   const S3Request request = std::move(pending.request);
   pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
@@ -472,14 +492,13 @@ Result<S3Response> RequestGroup::wait(size_t id) {
 }
 
 void RequestGroup::run_cleanup(S3Request request) {
-  constexpr int64_t kCancelledCleanupMs = 3'000;
+  constexpr int64_t kCleanupMs = 3'000;
+  session_->cancel_all();  // abandoned transfers would occupy every connection
+  in_flight_ = 0;
   std::optional<InterruptScope> uninterrupted;
-  if (cancelled_ != nullptr && cancelled_->load()) {
-    session_->cancel_all();  // abandoned transfers would occupy every connection
-    in_flight_ = 0;
-    deadline_ = Deadline::earlier(deadline_, Deadline::in_ms(kCancelledCleanupMs));
-    uninterrupted.emplace([] { return false; });
-  }
+  if (cancelled_ != nullptr && cancelled_->load()) uninterrupted.emplace([] { return false; });
+  if (uninterrupted || deadline_.remaining_ns() < kCleanupMs * kNsPerMs) deadline_ = Deadline::in_ms(kCleanupMs);
+  locks_ = {};
   (void)run(std::move(request));
 }
 

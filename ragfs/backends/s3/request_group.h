@@ -5,6 +5,9 @@
 // expires. Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
 // in bucket.h. There is no background thread: responses are received, and retries sent, only during wait().
 //
+// A request that must not be applied twice is resent only if its OutcomeCheck finds that it has not been applied.
+// Nothing is sent or awaited after a lock of the call has expired.
+//
 // RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
 // an optional part that the store does not implement, applies a range that the store ignored, and resolves a denied
 // GET or HEAD with a listing.
@@ -47,6 +50,20 @@ struct Endpoint {
   S3Stats stats;
 };
 
+class RequestGroup;
+struct S3Response;
+
+// The attempts of one request, none of which has brought proof of success.
+struct Attempts {
+  int64_t first_sent_wall_ns = 0;
+  int unanswered = 0;          // the store has not responded to these, so they may still be in transit
+  bool were_rejected = true;   // all responses were final errors, such as 403 or 412
+  bool were_throttled = true;  // all other responses said that the store has not started it, as 429 and SlowDown do
+};
+// Returns the response that settles the request, nullopt if no attempt has been applied so far, or an error that says
+// why this is unknown. It may send requests through the group. See outcome_checks.h.
+using OutcomeCheck = std::function<Result<std::optional<S3Response>>(RequestGroup&, const Attempts&)>;
+
 struct S3Request {
   std::string method = "GET";
   std::string key;  // empty for a request to the bucket itself
@@ -58,6 +75,7 @@ struct S3Request {
   bool is_slow = false;
   // If-Match and If-None-Match are removed if the store does not implement them.
   bool conditions_are_optional = false;
+  OutcomeCheck check_outcome = {};  // empty if the request may be applied any number of times
   // The byte range of a GET, which `headers` must also request. range_bytes == 0 means up to the end.
   uint64_t range_offset = 0;
   uint64_t range_bytes = 0;
@@ -69,7 +87,8 @@ struct S3Response {
   std::optional<S3Error> error;  // parsed from the body, if that is an error document
   // The outcome of an earlier attempt is unknown: it may have been applied, or may still be.
   bool has_unknown_attempt = false;
-  // Set if a HEAD was denied and a listing showed the object. The status is then 200, and `http` is meaningless.
+  // Set if a HEAD was denied and a listing showed the object, or if an OutcomeCheck found that a request was applied.
+  // The status is then 200, and `http` is meaningless.
   std::optional<ListedObject> listed;
   bool ok() const { return status >= 200 && status < 300; }
   // The store, or a proxy in front of it, does not implement the request or one of its headers.
@@ -77,6 +96,14 @@ struct S3Response {
   // SeaweedFS responds to the GET of a directory's name with an empty body and an empty ETag.
   bool is_stored_directory() const { return status == 200 && http.body.empty() && http.header("etag") == "\"\""; }
 };
+
+// Whether a later attempt may succeed.
+bool is_transient(int status, const std::optional<S3Error>& error);
+// Whether the error code says that the session token was rejected.
+bool is_token_error(std::string_view code);
+// Whether a response with a status of 2xx has what the store sends after it has changed objects. A proxy may send such
+// a status on its own, and the store sends it before a copy or an upload is complete.
+bool proves_success(const S3Request& request, const S3Response& response);
 
 // Converts a failed response to an Error. `operation` describes the request, for example "GET notes/a.md".
 // sys_errno is EACCES if the credentials are valid but a policy denies the request.
@@ -98,15 +125,18 @@ class RequestGroup {
   // Returns the response, which may have an error status. Call it at most once per ID. Errors:
   // - io: the store was unreachable or overloaded; the request was not applied.
   // - timeout, network: the outcome is unknown; the request may still be applied.
-  // - would_block: the deadline expired before the request was sent.
+  // - would_block: the thread was interrupted before the request was sent.
+  // - lock_conflict: a lock of the call has expired; the request was not applied.
   // - permission_denied: the credentials have expired and cannot be renewed.
   // - invalid_path: the store cannot represent the key.
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
   Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
-  // Runs the group's last request, which undoes its work, and ignores the result. If the call has been cancelled, the
-  // request gets 3 s regardless of interrupts. Every other request must have been waited for.
+  // Runs the group's last request, which undoes its work, and ignores the result. The request gets 3 s, even if the
+  // call has been cancelled or its deadline or locks have expired. Every other request must have been waited for.
   void run_cleanup(S3Request request);
+  // Whether a lock of the call keeps the writers of other processes away from its paths.
+  bool excludes_writers() const;
 
  private:
   struct PendingRequest;
@@ -124,11 +154,21 @@ class RequestGroup {
   void resolve_denial(const std::string& key, bool is_head, S3Response& response);
   void retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms);
   int64_t next_due_ns() const;
+  // Renews the locks of the call. Errors: lock_conflict.
+  Result<void> check_locks();
+  // Runs the transfers until one completes, or something else is due.
+  void receive(const PendingRequest& awaited);
+  // Runs the request's OutcomeCheck, which either gives it a result or allows its next attempt.
+  void check_outcome(PendingRequest& pending);
+  // Sets the call's flags, and the error's code and text, if an attempt may have been applied or may still be.
+  void report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result);
 
   Endpoint* endpoint_;
   ResultFlags* flags_ = nullptr;  // null if the requests only read
   Deadline deadline_;
   const std::atomic<bool>* cancelled_;  // Context::cancelled
+  Context locks_;                       // only the locks of the call's Context
+  int prior_stalls_ = 0;                // of the request whose outcome is being checked
   HttpSessionPool::Lease session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;

@@ -81,7 +81,8 @@ std::vector<std::string> S3FileSystem::warnings() const {
   if (bucket_.endpoint().features.lacks_put_conditions()) {
     warnings.emplace_back(
         "the store does not enforce conditional writes, so exclusive creates, appends and partial writes are atomic "
-        "only within this process; a concurrent write by another process can be lost");
+        "only among the processes of one user and host, or those with one cache.coordination.redis; a concurrent "
+        "write by any other process can be lost");
   }
   return warnings;
 }

@@ -9,7 +9,7 @@
 // non-empty object and a directory, listings show the directory, but reading the path returns the object.
 //
 // Thread-safety: all methods may be called from any thread. Mutations of the same path are serialized within this
-// instance. Read-modify-write operations detect other writers with conditional requests, if the store has them.
+// instance. Read-modify-write operations detect other writers with conditional requests, or else lock them out.
 // Mutations pass a TrackedCall to their helpers: the Context, plus a flag that a request with an unknown outcome sets.
 #pragma once
 
@@ -140,9 +140,9 @@ class S3FileSystem final : public FileSystem, public EpochStore {
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
-  // Precedes a create_new write if the store may ignore If-None-Match. Sends a HEAD for `key`.
+  // Precedes a create_new write. If the store may ignore If-None-Match, excludes other writers and sends a HEAD.
   // Errors: already_exists; permission_denied if the HEAD is denied and the store does not enforce the condition.
-  Result<void> check_absent(const Context& ctx, PathView path, const std::string& key) const;
+  Result<void> check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const;
   // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
   Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                      const ObjectMeta& old) const;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 
+#include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/directory_move.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 
@@ -165,6 +166,7 @@ FlaggedResult<void> S3FileSystem::replace(const Context& ctx, PathView from, Pat
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
+    if (auto safe = protect_conditional_removal(bucket_, ctx, codec_.file_key(from).value_or("")); !safe) return safe;
     const Result<PathState> source = probe(call.ctx, from);
     if (!source) return std::unexpected(source.error());
     if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
@@ -181,6 +183,7 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{from, PathLockKind::subtree}, {to, PathLockKind::subtree}});
     if (!held) return std::unexpected(held.error());
+    if (auto safe = protect_conditional_removal(bucket_, ctx, codec_.file_key(from).value_or("")); !safe) return safe;
     const Result<PathState> source = probe(call.ctx, from);
     if (!source) return std::unexpected(source.error());
     if (source->is_absent()) {
@@ -214,8 +217,12 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
 Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
   const Result<WriteResult> copied = copy_object(call, from, to, source);
   if (!copied) return std::unexpected(copied.error());
-  // The delete is conditional, so a concurrent write to the source is not lost.
-  const Result<bool> removed = bucket_.remove(call, *codec_.file_key(from), source.etag);
+  // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
+  const std::string key = *codec_.file_key(from);
+  const bool is_enforced = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
+  const Result<std::optional<ObjectMeta>> now = is_enforced ? std::optional(source) : bucket_.head(call.ctx, key);
+  Result<bool> removed = now ? Result<bool>(!*now) : std::unexpected(now.error());
+  if (now && *now && (*now)->etag == source.etag) removed = bucket_.remove(call, key, source.etag);
   if (removed && *removed) return {};
   const std::string reason = removed ? "it was modified concurrently" : removed.error().message;
   return fail(removed ? ErrorCode::io : removed.error().code,

@@ -2,7 +2,7 @@
 //
 // A mutation first locks its path in this process. Writers in other processes are detected with a condition on the
 // request: If-None-Match to create a file, If-Match to replace or delete the version that was read. A Bucket::PutResult
-// holds nullopt if the condition was false. Some stores reject or silently ignore conditions (store_features.h).
+// holds nullopt if the condition was false. Some stores reject or silently ignore conditions (condition_probe.h).
 //
 // track_flags() collects the flags of all requests of a call, such as an unknown outcome, and adds them to the result
 // (fs/tracked_call.h). A key from `codec_` is dereferenced without a check only after an earlier step, such as fetch()
@@ -15,6 +15,7 @@
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -70,19 +71,36 @@ PutOptions S3FileSystem::put_options(PathView path) const {
   return options;
 }
 
-Result<void> S3FileSystem::check_absent(const Context& ctx, PathView path, const std::string& key) const {
+Result<void> S3FileSystem::check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const {
+  const std::string& key = put.key;
+  const Result<bool> needs_test = protect_conditional_write(bucket_, ctx, key, put.size());
+  if (!needs_test) return std::unexpected(needs_test.error());
+  const bool in_parts = put.size() > bucket_.config().part_bytes;  // the HEAD may save a whole upload
+  if (!in_parts && bucket_.endpoint().features.enforces(StoreFeature::create_condition)) return {};
   const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
   if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
   if (!is_denied(existing)) return std::unexpected(existing.error());
   // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
   const Result<bool> supported = supports_put_conditions(bucket_, ctx, key);
   if (!supported) return std::unexpected(supported.error());
-  return *supported ? Result<void>() : std::unexpected(existing.error());
+  return *supported && !*needs_test ? Result<void>() : std::unexpected(existing.error());
 }
 
 Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                                  const ObjectMeta& old) const {
   PutOptions options = put_options(path);
+  if (options.may_drop_condition && call.ctx.intent_lock != nullptr) {
+    const std::string key = *codec_.file_key(path);
+    const Result<bool> needs_test = protect_conditional_write(bucket_, call.ctx, key, data.size());
+    if (!needs_test) return std::unexpected(needs_test.error());
+    if (*needs_test) {
+      const Bucket::PutResult current = bucket_.head(call.ctx, key);
+      if (!current) return current;
+      if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
+    }
+    // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
+    if (call.ctx.lock_expiry == nullptr) call.ctx.intent_lock->require();
+  }
   options.only_if_etag = old.etag;
   // Keep the IDs of earlier writes (kWriteIdHeader). A writer whose response was lost searches them for its own ID, to
   // learn whether its write took effect before this one.
@@ -151,12 +169,9 @@ Result<WriteResult> S3FileSystem::write_whole(TrackedCall& call, PathView path, 
   put.options = put_options(path);
   put.options.only_new = only_new;
   // If the store may ignore If-None-Match for this write, check first that the file does not exist.
-  // put_conditions_verified covers only single PUTs, and data above part_bytes is sent as a multipart upload.
   // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
-  const bool is_enforced =
-      bucket_.endpoint().features.put_conditions_verified && put.size() <= bucket_.config().part_bytes;
-  if (only_new && put.options.may_drop_condition && !is_enforced) {
-    if (Result<void> absent = check_absent(call.ctx, path, *key); !absent) return std::unexpected(absent.error());
+  if (only_new && put.options.may_drop_condition) {
+    if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
   }
   const Bucket::PutResult written = std::move(bucket_.put_many(call, {put}).front());
   if (!written) {
@@ -258,6 +273,10 @@ FlaggedResult<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathVie
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
+    if (!is_lock_file_name(path.name())) {  // nobody replaces a lock file while its token is valid
+      const Result<void> safe = protect_conditional_removal(bucket_, ctx, codec_.file_key(path).value_or(""));
+      if (!safe) return std::unexpected(safe.error());
+    }
     const Result<Bucket::Content> old = fetch(call.ctx, path, 0, 0);
     if (!old && old.error().code == ErrorCode::not_found) return false;
     if (!old) return std::unexpected(old.error());
@@ -297,6 +316,7 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{path, PathLockKind::subtree}});
     if (!held) return std::unexpected(held.error());
+    if (Result<void> safe = protect_removal(ctx); !safe) return safe;
     const Result<PathState> state = probe(call.ctx, path);
     if (!state) return std::unexpected(state.error());
     if (state->is_absent()) return fail_at(ErrorCode::not_found, path);
@@ -329,6 +349,7 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{path, PathLockKind::subtree}});
     if (!held) return std::unexpected(held.error());
+    if (Result<void> safe = protect_removal(ctx); !safe) return safe;
     const Result<std::string> key = codec_.directory_key(path);
     if (!key) return std::unexpected(key.error());
     // The HEAD for a file of this name runs together with the first request of the listing.

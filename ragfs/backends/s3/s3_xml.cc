@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cstdlib>
 #include <ctime>
 #include <pugixml.hpp>
@@ -95,7 +96,13 @@ Result<ListingPage> parse_listing(std::string_view body) {
     ListedObject object;
     object.key = name(node, "Key");
     object.size = node.child("Size").text().as_ullong();
-    object.mtime_ns = parse_iso_time(text(node, "LastModified"));
+    const std::string time = text(node, "LastModified");
+    object.mtime_ns = parse_iso_time(time);
+    if (const size_t dot = time.find('.'); dot != std::string::npos) {
+      double fraction = 0;
+      std::from_chars(time.data() + dot, time.data() + time.size(), fraction, std::chars_format::fixed);
+      object.mtime_fraction_ns = static_cast<int64_t>(fraction * 1e9);
+    }
     object.etag = without_quotes(text(node, "ETag"));
     page.objects.push_back(std::move(object));
   }

@@ -26,8 +26,9 @@ std::optional<S3Error> parse_error(std::string_view body);
 struct ListedObject {
   std::string key;
   uint64_t size = 0;
-  int64_t mtime_ns = 0;  // truncated to seconds, the precision of HEAD and GET
-  std::string etag;      // without quotes
+  int64_t mtime_ns = 0;           // truncated to seconds, the precision of HEAD and GET
+  std::string etag;               // without quotes
+  int64_t mtime_fraction_ns = 0;  // the rest of the time, if the store lists it
 };
 
 // One page of ListObjectsV2 or ListObjects.

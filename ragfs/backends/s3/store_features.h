@@ -13,16 +13,18 @@
 namespace ragfs::s3 {
 
 enum class StoreFeature : uint8_t {
-  create_condition,   // If-None-Match on PUT
-  replace_condition,  // If-Match on PUT
-  upload_condition,   // either of them on CompleteMultipartUpload
-  delete_condition,   // If-Match on DELETE
+  create_condition,        // If-None-Match on PUT
+  replace_condition,       // If-Match on PUT
+  upload_condition,        // either of them on CompleteMultipartUpload
+  delete_condition,        // If-Match on DELETE
+  existence_condition,     // If-Match on PUT fails if the key is missing
+  batch_delete_condition,  // the ETags in DeleteObjects
   batch_delete,
   copy,
   multipart_upload,
   list_v2,
 };
-inline constexpr size_t kStoreFeatureCount = 8;
+inline constexpr size_t kStoreFeatureCount = 10;
 
 // How the store organizes its keys. Unrelated to the cache namespace.
 enum class Namespace : uint8_t {
@@ -38,15 +40,18 @@ class StoreFeatures {
   bool lacks_put_conditions() const {
     return lacks(StoreFeature::create_condition) || lacks(StoreFeature::replace_condition);
   }
+  // True once condition_probe.h has seen the condition work. Until then, the store may be ignoring it.
+  bool enforces(StoreFeature condition) const { return enforced_[std::to_underlying(condition)] && !lacks(condition); }
+  void set_enforced(StoreFeature condition) { enforced_[std::to_underlying(condition)] = true; }
+  bool is_known(StoreFeature condition) const { return enforces(condition) || lacks(condition); }
 
-  // Set once condition_probe.h has seen both PUT conditions work. Until then, the store may be ignoring them.
-  std::atomic<bool> put_conditions_verified{false};
   std::atomic<Namespace> key_namespace{Namespace::unknown};
   // A write has tried to determine key_namespace. That fails while the mount has no directory.
   std::atomic<bool> namespace_probed{false};
 
  private:
   std::array<std::atomic<bool>, kStoreFeatureCount> missing_{};
+  std::array<std::atomic<bool>, kStoreFeatureCount> enforced_{};
 };
 
 }  // namespace ragfs::s3

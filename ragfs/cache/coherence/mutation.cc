@@ -5,6 +5,23 @@
 #include "ragfs/base/pause_point.h"
 
 namespace ragfs {
+namespace {
+
+LockedObjects locked_objects_of(const MutationPlan& plan) {
+  LockedObjects objects;
+  for (const PathLockRequest& lock : plan.locks()) {
+    objects.subtrees.push_back(plan.backend().object_id(lock.path, ObjectKind::subtree));
+    objects.entries.push_back(plan.backend().object_id(lock.path, ObjectKind::file));
+    objects.entries.push_back(plan.backend().object_id(lock.path, ObjectKind::listing));
+    for (PathView at = lock.path;; at = at.parent()) {
+      objects.enclosing.push_back(plan.backend().object_id(at, ObjectKind::subtree));
+      if (at.is_root()) break;
+    }
+  }
+  return objects;
+}
+
+}  // namespace
 
 Mutation::~Mutation() {
   if (intent_) commit(Outcome());
@@ -24,7 +41,9 @@ Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
   if (!intent) return std::unexpected(std::move(intent.error()));
   intent_.emplace(*std::move(intent));
   RAGFS_PAUSE_POINT("mutation.marked");
-  return {};
+  if (plan_.traits().type != "s3fs") return {};  // the other backends order conflicting mutations themselves
+  intent_lock_ = plan_.backend().coordinator->lock_of(*intent_, locked_objects_of(plan_));
+  return intent_lock_->acquire(deadline);
 }
 
 void Mutation::discover(PathView directory) {
@@ -38,6 +57,7 @@ void Mutation::discover(PathView directory) {
 
 void Mutation::commit(Outcome outcome) {
   RAGFS_PAUSE_POINT("mutation.before_commit");
+  intent_lock_.reset();
   const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
   committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);

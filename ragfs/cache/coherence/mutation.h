@@ -11,6 +11,7 @@
 // Thread-safety: belongs to one thread.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <span>
 #include <utility>
@@ -19,6 +20,7 @@
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
 #include "ragfs/cache/coherence/mutation_plan.h"
+#include "ragfs/coordination/intent_lock.h"
 
 namespace ragfs {
 
@@ -40,8 +42,10 @@ class Mutation {
   // Takes the plan's locks. Errors: timeout, would_block (too many waiters), unavailable (strict mode).
   Result<void> lock(Deadline deadline);
   // Appends the intent: no process serves or fills the affected objects until commit(). `stores_values`: publish() may
-  // receive values. Errors: timeout, unavailable; the backend must then not be called.
+  // receive values. Errors: timeout, unavailable, lock_conflict; the backend must then not be called.
   Result<void> begin(bool stores_values, Deadline deadline);
+  // Between begin() and commit(): the value for Context::intent_lock. nullptr unless the backend is an object store.
+  IntentLock* intent_lock() const { return intent_lock_.get(); }
   // Adds the subtree at `directory` and the listings above it to the commit. It is for changes that only the backend
   // call reveals, such as a write through a symlink.
   void discover(PathView directory);
@@ -62,6 +66,7 @@ class Mutation {
   const MutationPlan plan_;
   std::optional<PathLockTable::Held> lock_;
   std::optional<Coordinator::Intent> intent_;  // between begin() and commit()
+  std::unique_ptr<IntentLock> intent_lock_;
   std::vector<ObjectId> discovered_;
   Result<Coordinator::Committed> committed_;
 };

@@ -2,6 +2,9 @@
 
 #include <curl/curl.h>
 #include <fmt/format.h>
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -141,6 +144,11 @@ void HttpSession::watch_sockets(void* easy) {
   };
   const curl_closesocket_callback closing = [](void* self, curl_socket_t fd) {
     static_cast<HttpSession*>(self)->socket_guards_.erase(fd);
+    // The kernel would keep sending an abandoned request for minutes, and deliver it when a network partition ends.
+    if (int unsent_bytes = 0; ::ioctl(fd, SIOCOUTQ, &unsent_bytes) == 0 && unsent_bytes > 0) {
+      const linger discard{.l_onoff = 1, .l_linger = 0};
+      ::setsockopt(fd, SOL_SOCKET, SO_LINGER, &discard, sizeof discard);
+    }
     return ::close(fd);
   };
   curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, opened);

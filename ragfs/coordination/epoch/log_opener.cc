@@ -8,6 +8,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/coordination/ring_log.h"
 
 namespace ragfs {
 namespace {
@@ -121,6 +122,19 @@ LogGrant LogOpener::without_log(uint64_t record_epoch, bool may_write, std::stri
           .presence = untagged_presence(),
           .may_write = may_write,
           .reason = std::move(reason)};
+}
+
+std::shared_ptr<InvalidationLog> LogOpener::open_lock_log(Deadline deadline) {
+  const bool uses_ring = options_.single_host || !options_.open_redis;
+  if (uses_ring && lock_log_ != nullptr && !lock_log_->is_replaced()) return lock_log_;
+  if (options_.clock->monotonic_ns() < lock_log_retry_at_ns_) return nullptr;
+  const Result<std::shared_ptr<InvalidationLog>> log =
+      uses_ring ? ragfs::open_ring(options_.tree.ring_directory, options_.tree.tree_hash, false, *options_.clock)
+                : options_.open_redis("", deadline);
+  if (!log) lock_log_retry_at_ns_ = options_.clock->monotonic_ns() + kReopenRedisNs;
+  // Another object would start a new session.
+  if (!log || lock_log_ == nullptr || (*log)->id() != lock_log_->id()) lock_log_ = log.value_or(nullptr);
+  return lock_log_;
 }
 
 std::shared_ptr<Presence> LogOpener::untagged_presence() {

@@ -25,6 +25,9 @@ class LogOpener {
   Result<LogGrant> open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline);
   // Returns a grant for the mode `revalidate`, and leaves the ring.
   LogGrant without_log(uint64_t record_epoch, bool may_write, std::string reason);
+  // Returns the LogGrant::lock_log: this node's own log, or its host's ring with `single_host`. Returns nullptr while
+  // that log does not work.
+  std::shared_ptr<InvalidationLog> open_lock_log(Deadline deadline);
 
   // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and leaves
   // `record` unchanged, if that log does not work.
@@ -64,6 +67,8 @@ class LogOpener {
   uint64_t ring_epoch_ = 0;                 // of the last grant of ring_source_
   std::shared_ptr<Presence> presence_;      // for all other grants
   NamedRedisLog redis_;
+  std::shared_ptr<InvalidationLog> lock_log_;
+  int64_t lock_log_retry_at_ns_ = 0;
   std::optional<Error> own_log_error_;  // of name_own_log(), until Redis works again
   std::string last_cause_;              // of unusable()
   int64_t last_cause_ns_ = 0;

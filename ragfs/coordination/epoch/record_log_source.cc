@@ -68,6 +68,10 @@ class RecordLogSource final : public LogSource {
         }
         continue;  // whatever the outcome, only a read grants a lease
       }
+      // A record that names no log shows that the writers share none. Without a record, they probably do.
+      if (grant->log == nullptr && grant->may_write && (seen_.version.empty() || options_.single_host)) {
+        grant->lock_log = logs_.open_lock_log(deadline);
+      }
       if (!is_blocked) return grant;
       if (Result<void> waited = wait_while_pending(deadline); !waited) return std::unexpected(waited.error());
     }

@@ -29,7 +29,8 @@ struct FileLeaseStore::File {
   // Time of the last token that is known to hold the lock. After a gap it lags behind the token in the file, until
   // rewrite() has searched for conflicts.
   std::atomic<int64_t> confirmed_ns{0};
-  bool busy = true;  // guarded by FileLeaseStore::mutex_; its setter owns the fields below
+  std::atomic<int64_t> displaced_renewal_ns{0};  // the last renewal that had no file to write, or only the guard
+  bool busy = true;                              // guarded by FileLeaseStore::mutex_; its setter owns the fields below
 
   LockToken stored;  // as last written
   uint32_t references = 0;
@@ -89,24 +90,6 @@ Error creation_error(const Error& error, const LockRequest& request, std::string
   if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
   return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
                                            file.substr(0, file.rfind('/')), error.text())};
-}
-
-// Returns the element of `covered` whose lock file is `file`. `covered` lists the locks that a handoff claims.
-// Old OpenViking versions send an empty list. The path is then derived from the file name, and the result is a tree
-// lock; adopt_one() reduces it to the kind that the token has.
-std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
-  std::vector<LockRequest> candidates = covered;
-  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
-  for (const LockRequest& candidate : candidates) {
-    if (!PathView::is_normal(candidate.path)) continue;
-    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
-  }
-  return std::nullopt;
-}
-
-// Upstream names a lock file in the root directory with two leading slashes.
-std::string normalized_lock_path(const std::string& lock_path) {
-  return lock_path.starts_with("//") ? lock_path.substr(1) : lock_path;
 }
 
 }  // namespace
@@ -317,6 +300,7 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
 }
 
 Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+  const int64_t start_ns = Clock::system().wall_ns();
   // While the file is displaced, its guard holds the lock. Renew the guard first; if it is lost, so is the lock.
   if (file.guard != nullptr && !file.invalid) {
     const Exclusive exclusive(*this, *file.guard);
@@ -325,7 +309,10 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     if (!*guarded) forget(file);
   }
   if (file.invalid) return false;
-  if (file.removals > 0) return true;  // a write could recreate the file; ~Removal() rewrites it
+  if (file.removals > 0) {  // a write could recreate the file; ~Removal() rewrites it
+    file.displaced_renewal_ns = start_ns;
+    return true;
+  }
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
   // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
   // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
@@ -335,6 +322,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   if (!updated) return std::unexpected(updated.error());
   Result<bool> held = *updated == Update::done;
   if (*updated == Update::missing && file.displaced) {
+    file.displaced_renewal_ns = start_ns;
     file.confirmed_ns = 0;
     held = restore(file, next);
     if (!held || (*held && file.displaced)) return held;  // an error, or the directory is still missing
@@ -423,9 +411,20 @@ Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string&
   return true;
 }
 
-bool FileLeaseStore::holds(const Requests& requests, const std::string& owner) const {
-  return std::ranges::none_of(references_of(requests, owner),
-                              [](const Reference& reference) { return reference.file->invalid.load(); });
+int64_t FileLeaseStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {
+  int64_t oldest_ns = INT64_MAX;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    const GrantKey key = key_of(request, owner);
+    const auto grant = grants_.lower_bound(key);  // the oldest, as in references_of()
+    if (grant == grants_.end() || grant->first != key) return 0;
+    for (const Reference& reference : grant->second) {
+      if (reference.file->invalid) return 0;
+      const int64_t confirmed_ns = reference.file->confirmed_ns;  // first, because rewrite() clears it last
+      oldest_ns = std::min(oldest_ns, std::max(confirmed_ns, reference.file->displaced_renewal_ns.load()));
+    }
+  }
+  return oldest_ns;
 }
 
 // --- handoff ---

@@ -68,7 +68,7 @@ class FileLeaseStore final : public LeaseStore {
   void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
-  bool holds(const Requests& requests, const std::string& owner) const override;
+  int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
   bool park(const Requests& requests, const std::string& owner) override;
   Result<bool> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;

@@ -11,6 +11,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/leases/lock_token.h"
 
 namespace ragfs {
 namespace {
@@ -332,10 +333,21 @@ Result<LeaseManager::Hold> LeaseManager::hold(std::vector<LockRequest> requests,
 LeaseManager::Hold::Hold(Hold&& other) noexcept
     : manager_(std::exchange(other.manager_, nullptr)),
       owner_(std::move(other.owner_)),
-      requests_(std::move(other.requests_)) {}
+      requests_(std::move(other.requests_)),
+      of_lease_(other.of_lease_) {}
+
+const Context& LeaseManager::Hold::bound(const Context& ctx) {
+  if (manager_ == nullptr || manager_->store_ == nullptr) return ctx;
+  if (bound_ != nullptr) return *bound_;
+  expiry_ = std::make_unique<LockExpiry>(
+      [this] { return usable_until(manager_->store_->renewed_at_ns(requests_, owner_), manager_->expire_ms_); });
+  bound_ = std::make_unique<Context>(ctx);
+  bound_->lock_expiry = expiry_.get();
+  return *bound_;
+}
 
 LeaseManager::Hold::~Hold() {
-  if (manager_ == nullptr) return;
+  if (manager_ == nullptr || of_lease_) return;
   if (manager_->store_ != nullptr) manager_->store_->release(requests_, owner_);
   const MutexLock lock(manager_->mutex_);
   manager_->remove(requests_, owner_);
@@ -519,7 +531,8 @@ Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   return open_lease(**adopted, handoff.owner_id, /*adopted=*/true);
 }
 
-Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {
+Result<LeaseManager::Hold> LeaseManager::check_covers(std::string_view lease_ref,
+                                                      const std::vector<LockRequest>& requests) {
   std::vector<LockRequest> covering;
   std::string owner;
   {
@@ -533,12 +546,12 @@ Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::v
       }
       if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
     }
-    if (store_ == nullptr) return {};
+    if (store_ == nullptr) return Hold();
     owner = lease->owner_id;
   }
   const Result<bool> held = store_->verify(covering, owner);
   if (!held) return std::unexpected(held.error());
-  if (*held) return {};
+  if (*held) return Hold(this, std::move(owner), std::move(covering), /*of_lease=*/true);
   return lease_error(
       fmt::format("pathlock lease ref '{}' was lost: another process may have held its locks", lease_ref));
 }

@@ -27,6 +27,7 @@
 #include <deque>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -37,6 +38,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
+#include "ragfs/fs/lock_expiry.h"
 #include "ragfs/locks/leases/lock_request.h"
 
 namespace ragfs {
@@ -88,20 +90,27 @@ class LeaseManager {
   // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
   Error report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms);
 
-  // The automatic lock of one operation. The destructor releases it.
+  // The locks of one operation. The destructor releases them, unless they belong to a lease.
   class Hold {
    public:
     Hold() = default;
-    Hold(LeaseManager* manager, std::string owner, std::vector<LockRequest> requests)
-        : manager_(manager), owner_(std::move(owner)), requests_(std::move(requests)) {}
+    Hold(LeaseManager* manager, std::string owner, std::vector<LockRequest> requests, bool of_lease = false)
+        : manager_(manager), owner_(std::move(owner)), requests_(std::move(requests)), of_lease_(of_lease) {}
     Hold(Hold&& other) noexcept;
     Hold& operator=(Hold&&) = delete;
     ~Hold();
+
+    // Returns `ctx` with the expiry of these locks. The mutation must use the result, which is valid until this object
+    // is moved or destroyed. Every call must pass the same `ctx`.
+    const Context& bound(const Context& ctx);
 
    private:
     LeaseManager* manager_ = nullptr;
     std::string owner_;
     std::vector<LockRequest> requests_;
+    bool of_lease_ = false;
+    std::unique_ptr<LockExpiry> expiry_;
+    std::unique_ptr<Context> bound_;
   };
   // Takes the locks for a new owner without creating a lease. Waits like acquire().
   // Errors: lock_conflict; those of LeaseStore::acquire().
@@ -125,7 +134,7 @@ class LeaseManager {
 
   // Checks that the lease covers `requests` and that no other process has taken its locks.
   // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
-  Result<void> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
+  Result<Hold> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
   // Whether an exact lock of `path` would conflict. With `ignore_stale`, expired tokens do not count.
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.

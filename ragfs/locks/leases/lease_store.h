@@ -49,8 +49,10 @@ class LeaseStore {
   // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as
   // acquire().
   virtual Result<bool> verify(const Requests& requests, const std::string& owner) = 0;
-  // False if a token is known to be lost. Does no I/O.
-  virtual bool holds(const Requests& requests, const std::string& owner) const = 0;
+  // The wall clock before the last successful renewal of the oldest token, or 0 if a token is known to be lost or
+  // released. INT64_MAX if the locks need no token. Does no I/O.
+  virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
+  bool holds(const Requests& requests, const std::string& owner) const { return renewed_at_ns(requests, owner) != 0; }
 
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lease. They are renewed
   // until another process adopts them; holds() is false afterwards.

@@ -29,7 +29,8 @@ std::unexpected<Error> lock_io_error(const Error& error) {
   if (error.code == ErrorCode::permission_denied || error.sys_errno == EROFS) {
     return fail(error.code, "cannot access the files of a path lock: " + error.message, error.sys_errno);
   }
-  return fail(ErrorCode::internal, "lock I/O error: " + error.text());
+  return std::unexpected(
+      Error{.code = ErrorCode::internal, .message = "lock I/O error: " + error.text(), .flags = error.flags});
 }
 
 }  // namespace
@@ -281,6 +282,14 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
   ctx.cancelled = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
+    // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
+    const bool needs_valid_token = next == nullptr && location->backend->traits().implicit_directories;
+    if (needs_valid_token && usable_until(stored.time_ns, expire_ms_ / 2).expired()) {
+      const LockToken renewed{stored.owner, Clock::system().wall_ns(), stored.tree};
+      const Result<Update> updated = update(file, stored, &renewed, exact, stop);
+      if (!updated || *updated != Update::done) return updated;
+    }
+    if (needs_valid_token) ctx.deadline = usable_until(stored.time_ns, expire_ms_);
     const std::string expected = lock_token_text(stored);
     const Result<bool> swapped =
         next != nullptr
@@ -316,7 +325,11 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
   Result<Update> removed = update(file, stored, nullptr, false, nullptr);
-  if (!removed) abandon_token(file, stored.owner);
+  // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
+  const auto location = removed ? std::nullopt : locate(file);
+  if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().implicit_directories)) {
+    abandon_token(file, stored.owner);
+  }
   return removed;
 }
 

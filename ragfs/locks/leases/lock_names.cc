@@ -7,6 +7,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 namespace {
@@ -70,6 +71,20 @@ std::string guess_locked_path(std::string_view file) {
   if (!name.starts_with(kSidecarPrefix)) return std::string(file.substr(0, slash == 0 ? 1 : slash));
   name.remove_prefix(kSidecarPrefix.size());
   return fmt::format("{}/{}", file.substr(0, slash), name.substr(0, name.rfind('.')));
+}
+
+std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
+  std::vector<LockRequest> candidates = covered;
+  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
+  for (const LockRequest& candidate : candidates) {
+    if (!PathView::is_normal(candidate.path)) continue;
+    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
+  }
+  return std::nullopt;
+}
+
+std::string normalized_lock_path(const std::string& lock_path) {
+  return lock_path.starts_with("//") ? lock_path.substr(1) : lock_path;
 }
 
 }  // namespace ragfs

@@ -5,8 +5,12 @@
 // Thread-safety: pure functions.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
+
+#include "ragfs/locks/leases/lock_request.h"
 
 namespace ragfs {
 
@@ -21,5 +25,13 @@ std::string lease_lock_path(std::string_view path, bool is_dir);
 // Returns the path that the lock file `file` protects. The result is wrong if sidecar_lock_path() sanitized or
 // truncated the file name, so callers must verify it.
 std::string guess_locked_path(std::string_view file);
+
+// Returns the element of `covered` whose lock file is `file`. `covered` lists the locks that a handoff claims.
+// Old OpenViking versions send an empty list. The path is then derived from the file name, and the result is a tree
+// lock; adopt_one() reduces it to the kind that the token has.
+std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered);
+
+// Upstream names a lock file in the root directory with two leading slashes.
+std::string normalized_lock_path(const std::string& lock_path);
 
 }  // namespace ragfs

@@ -32,6 +32,12 @@ Result<LockToken> parse_lock_token(std::string_view text) {
   return token;
 }
 
+Deadline usable_until(int64_t renewed_ns, int64_t expire_ms) {
+  if (renewed_ns == INT64_MAX) return Deadline::never();
+  if (renewed_ns == 0) return Deadline::at_ns(0);
+  return Deadline::in_ns(renewed_ns - Clock::system().wall_ns() + expire_ms * (kNsPerMs / 10 * 9));
+}
+
 std::string adopter_suffix() { return fmt::format("~{:016x}", random_u64()); }
 
 }  // namespace ragfs

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "ragfs/context.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
@@ -22,6 +23,10 @@ struct LockToken {
 std::string lock_token_text(const LockToken& token);  // "OWNER:TIME_NS:T" for a tree lock, else "OWNER:TIME_NS:E"
 // Errors: internal `invalid lock token: ...`.
 Result<LockToken> parse_lock_token(std::string_view text);
+
+// The time until which the holder of a token that was renewed at the wall clock time `renewed_ns` may send requests.
+// The last tenth of the token's lifetime is left for requests in transit, and for differences between clocks.
+Deadline usable_until(int64_t renewed_ns, int64_t expire_ms);
 
 // Returns "~" and 16 random hex digits. A process that takes over ("adopts") a handed-off lease appends it to the owner
 // of each token, so that no other process can adopt, renew or release that token.

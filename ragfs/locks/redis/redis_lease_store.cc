@@ -380,12 +380,7 @@ Result<bool> RedisLeaseStore::verify(const Requests& requests, const std::string
   // The renewal failed. Other processes may still reach Redis and remove expired tokens, so accept only tokens that
   // were renewed within half the expiry. The other half remains for the caller's operation.
   const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
-  const MutexLock lock(mutex_);
-  for (const LockRequest& request : requests) {
-    const Held* const token = find(request.path, owner);
-    if (token == nullptr || token->renewed_ns < oldest_ns) return held;
-  }
-  return true;
+  return renewed_at_ns(requests, owner) < oldest_ns ? held : true;
 }
 
 bool RedisLeaseStore::renew(const Requests& requests, const std::string& owner) {
@@ -412,12 +407,15 @@ Result<bool> RedisLeaseStore::resume(const Requests& requests, const std::string
   return true;
 }
 
-bool RedisLeaseStore::holds(const Requests& requests, const std::string& owner) const {
+int64_t RedisLeaseStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {
+  int64_t oldest_ns = INT64_MAX;
   const MutexLock lock(mutex_);
-  return std::ranges::all_of(requests, [&](const LockRequest& request) RAGFS_REQUIRES(mutex_) {
+  for (const LockRequest& request : requests) {
     const auto at = held_.find(request.path);
-    return at != held_.end() && at->second.owner == owner;
-  });
+    if (at == held_.end() || at->second.owner != owner) return 0;
+    oldest_ns = std::min(oldest_ns, at->second.renewed_ns);
+  }
+  return oldest_ns;
 }
 
 void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {

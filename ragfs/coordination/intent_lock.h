@@ -1,0 +1,92 @@
+// IntentLock: uses the intent of a mutation as a lock between processes, for a backend that cannot order them itself.
+//
+// Every intent is a shared lock of its paths, which costs no request. A backend makes it exclusive for an operation
+// that is not atomic there, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
+// Thread safety: belongs to the thread of the mutation.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "ragfs/coordination/coordinator.h"
+
+namespace ragfs {
+
+class MutationAnnouncer;
+
+// The objects that identify the locked paths in the log.
+struct LockedObjects {
+  std::vector<ObjectId> subtrees;   // at the paths
+  std::vector<ObjectId> enclosing;  // the subtrees at and above the paths
+  std::vector<ObjectId> entries;    // the files and listings at the paths; a change below a path names its listing
+};
+
+class IntentLock {
+ public:
+  // Other processes ignore an intent that they have seen open for this long, so a dead holder blocks nobody for longer.
+  static constexpr int64_t kExpiryMs = 12'000;
+  // Marks the intent that stands for a call with an unknown outcome. Such an intent is not a lock.
+  static constexpr ObjectId kLateCallObject = 2;
+
+  // See Coordinator::lock_of().
+  IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects);
+  // Must run before the intent is committed, which releases the lock.
+  ~IntentLock();
+  IntentLock(const IntentLock&) = delete;
+  IntentLock& operator=(const IntentLock&) = delete;
+
+  // Waits until no other process has an exclusive lock at or above the paths.
+  // Errors: lock_conflict at the deadline, or after 30 s; those of Coordinator::begin().
+  Result<void> acquire(Deadline deadline);
+  // Also waits for all other mutations at or below the paths, and keeps new ones waiting. The shared lock may be
+  // released meanwhile. Returns false if some writers use another log or none, and so are not excluded.
+  // Errors: as acquire().
+  Result<bool> make_exclusive(Deadline deadline);
+  bool is_exclusive() const { return is_exclusive_ && excludes_all_ && !is_lost_; }
+  // Declares that the mutation depends on what it has read under the lock, so that it must stop if the lock is lost.
+  void require() { is_required_ = true; }
+
+  // Must be called at least once a second. Errors: lock_conflict if a required lock is lost.
+  Result<void> renew();
+  // Must be called before each request that changes data. Takes a lost lock again, unless it is required.
+  // Errors: those of renew() and acquire().
+  Result<void> confirm(Deadline deadline);
+  // For a request that may still be in transit: a required exclusive lock then outlasts the mutation by kExpiryMs.
+  void keep_until_expiry() { is_kept_ = true; }
+
+ private:
+  // The log in which the intent is a lock, or nullptr.
+  InvalidationLog* log() const;
+  // Appends `entry` unless it is nullptr.
+  Result<LogReply> exchange(const LogEntry* entry) const;
+  // Appends the intent to LogGrant::lock_log, if the epoch has no other log. After a failure, the mutation has no lock.
+  void append_to_lock_log();
+  // Commits the intent `id`. Returns whether it was still open.
+  bool close(uint64_t id) const;
+  // Appends the intent again with a new ID, in the current epoch.
+  Result<void> reopen(Deadline deadline);
+  // Returns the unexpired intents of other mutations that name one of `objects`, as of the last reply or later.
+  // Returns nullopt if the epoch has changed.
+  std::optional<std::vector<uint64_t>> holders_of(const std::vector<ObjectId>& objects) const;
+  // Pauses, and then polls the log. Returns false if the log has failed.
+  bool poll(int attempt);
+  // Returns the intents for which this mutation must give way, or nullopt if the log cannot tell.
+  std::optional<std::vector<uint64_t>> find_blockers(Deadline deadline);
+  void wait_for(const std::vector<uint64_t>& blockers, Deadline deadline);
+  int64_t age_ms() const;
+
+  MutationAnnouncer& announcer_;
+  Coordinator::Intent::State& intent_;
+  const std::vector<ObjectId> changed_;    // the objects of the intent while it is shared
+  const std::vector<ObjectId> exclusive_;  // those that it has in addition while it is exclusive
+  const std::vector<ObjectId> blocking_;   // sorted; named by the exclusive intents that cover this one
+  std::vector<ObjectId> overlapping_;      // sorted; named by all intents that overlap this one
+  bool is_exclusive_ = false;
+  bool excludes_all_ = false;
+  bool is_required_ = false;
+  bool is_lost_ = false;
+  bool is_kept_ = false;
+};
+
+}  // namespace ragfs
