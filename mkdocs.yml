@@ -46,5 +46,6 @@ nav:
       - internals/consistency.md
       - internals/model.md
       - internals/design.md
+      - internals/s3-writes.md
       - internals/formats.md
       - internals/cases.md

@@ -33,7 +33,10 @@ class Request:
 
 @contextlib.contextmanager
 def endpoint(respond, pem: Path | None = None):
-    """Yields the URL of a server. `respond(request)` returns status, headers and body. With `pem`, it uses TLS."""
+    """Yields the URL of a server. With `pem`, it uses TLS.
+
+    `respond(request)` returns status, headers and body, or None to close the connection.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -41,10 +44,14 @@ def endpoint(respond, pem: Path | None = None):
 
         def handle_request(self):
             path, _, query = self.path.partition("?")
-            status, headers, body = respond(Request(
+            response = respond(Request(
                 self.command, path, dict(urllib.parse.parse_qsl(query, keep_blank_values=True)),
                 {name.lower(): value for name, value in self.headers.items()},
                 self.rfile.read(int(self.headers["Content-Length"] or 0))))
+            if response is None:
+                self.close_connection = True
+                return
+            status, headers, body = response
             self.send_response_only(status)
             for name, value in {**headers, **({} if self.command == "HEAD" else {"content-length": len(body)})}.items():
                 self.send_header(name, value)

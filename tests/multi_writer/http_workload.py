@@ -15,6 +15,7 @@ from time import monotonic_ns
 
 import history
 from history import ABSENT, ACKNOWLEDGED, BEGIN, LIST, PRESENT, READ, STAT
+from workload import is_move_without_lock
 
 ROOT = "/s3"
 NAMES = [".abstract.md", *(f"{number}.md" for number in range(7))]
@@ -132,7 +133,7 @@ class Client:
             raise Unavailable(f"{method} {route}: {error!r}") from error
         if response.status == 404 and may_be_absent:
             return None
-        if response.status >= 500:
+        if response.status >= 500 or (response.status >= 400 and is_move_without_lock(data)):
             raise Unavailable(f"{method} {route}: {response.status} {data[:200]}")
         assert response.status < 300, f"{method} {route}: {response.status} {data[:200]}"
         return data

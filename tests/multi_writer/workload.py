@@ -31,6 +31,11 @@ def is_not_found(error: Exception) -> bool:
     return "NotFound" in type(error).__name__
 
 
+def is_move_without_lock(error: Exception | bytes) -> bool:
+    """On MinIO, a move must fail if the writers share no log, or if their log changes meanwhile."""
+    return "have no common lock" in str(error) or "lost the lock that excludes" in str(error)
+
+
 class Workload:
     """One thread reads and another mutates, so reads continue while a mutation waits.
 
@@ -136,7 +141,8 @@ class Workload:
                         mutate(rng.choice(files))
                         self.writes += 1
                 except Exception as error:
-                    self.errors.append(f"{mutate.__name__}: {error!r}")
+                    if not is_move_without_lock(error):
+                        self.errors.append(f"{mutate.__name__}: {error!r}")
 
     @contextlib.contextmanager
     def _changing(self, values: dict[int, int]):

@@ -25,6 +25,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/coordination/epoch_store.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
@@ -180,7 +181,8 @@ std::invoke_result_t<Operation, FileTable&> SqlFileSystem::transact(const Contex
     auto result = operation(table);
     conflict = table.had_conflict();
     if (!result) return result;
-    auto committed = transaction->commit(ctx.deadline);
+    if (Result<void> held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
+    auto committed = transaction->commit(Deadline::earlier(ctx.deadline, lock_deadline(ctx)));
     if (committed) return result;
     conflict = committed.error().code == ErrorCode::would_block;
     // The commit may have been applied, or may still be. Callers treat a timeout as an unknown outcome.

@@ -1,0 +1,99 @@
+"""Renames, removals, appends and conditional writes of one file, with replies that are lost or turned into errors."""
+
+import contextlib
+import json
+import random
+import socket
+from collections import Counter
+
+import pytest
+
+from database_servers import postgresql  # noqa: F401 (a fixture)
+from hosts import Host, Link
+from races import FIRST, Call, is_linearizable, race
+from ragfs_server import Server
+from s3_deployed import endpoint, send, use_keys
+from s3_test import minio  # noqa: F401 (a fixture)
+from support import FULL, stress_seed
+
+ROUNDS = 1_000 if FULL else 40
+
+
+class Faults:
+    """Selects a third of the replies while it is enabled."""
+
+    def __init__(self):
+        self.is_enabled, self.count = False, 0
+
+    def enable(self, is_enabled: bool) -> None:
+        self.is_enabled = is_enabled
+
+    def strikes(self) -> bool:
+        strikes = self.is_enabled and random.random() < 1 / 3
+        self.count += strikes
+        return strikes
+
+
+def check_races(stack, mount: dict, faults: Faults | None = None, redis=None) -> None:
+    """With `redis`, each server has its own host."""
+    options = {"mounts": f"      - {json.dumps({'path': '/tree', **mount})}\n",
+               "cache": json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}} if redis else {})}
+    servers = [stack.enter_context(stack.enter_context(Host()).call(Server, **options) if redis else Server(**options))
+               for _ in range(3)]
+    assert all(server.url for server in servers), servers[0].start_error
+    totals = race(servers, "/tree", ROUNDS, stress_seed(1), (faults or Faults()).enable)
+    results = Counter(result for _, result in totals.elements())
+    print(dict(results), faults and f"{faults.count} faults")
+    assert results["applied"] > 3 * (results["failed"] + results["unknown"]) and (faults is None or faults.count > 0)
+    assert all(totals[kind, "applied"] for kind in ("append", "rename", "remove")), totals
+
+
+def test_the_oracle_rejects_lost_and_repeated_writes():
+    def accepts(final: dict, *calls: str) -> bool:
+        return is_linearizable({"f": FIRST}, [Call(*call.split()) for call in calls], final)
+
+    assert accepts({"g": FIRST + "a"}, "append a applied", "rename g applied")
+    assert not accepts({"g": FIRST}, "append a applied", "rename g applied")
+    assert not accepts({"f": FIRST + "aa"}, "append a unknown")
+    assert not accepts({"f": FIRST + "a"}, "append a failed")
+    assert not accepts({}, "write_if a applied", "remove_if b applied")
+
+
+def test_local_directory(stack, tmp_path):
+    check_races(stack, {"type": "localfs", "local_dir": str(tmp_path), "durability": "none"})
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("hosts, ignored", [("one_host", ""), ("redis", ""), ("one_host", "if-"), ("redis", "if-")],
+                         ids=["one_host", "redis", "one_host_without_conditions", "redis_without_conditions"])
+def test_minio(minio, redis, monkeypatch, stack, hosts, ignored):
+    use_keys(monkeypatch)
+    faults = Faults()
+    replies = [None, (500, {}, b""), (503, {}, b"<Error><Code>SlowDown</Code></Error>"), (504, {}, b""), (200, {}, b"")]
+
+    def store(request):
+        request.headers = {name: value for name, value in request.headers.items() if name[:3] != ignored}
+        response = send(minio, request)
+        is_change = request.method not in ("GET", "HEAD") and ".ragfs-s3-" not in request.path
+        return random.choice(replies) if is_change and faults.strikes() else response
+
+    mount = {"type": "s3fs", "s3": {"bucket": "tree", "endpoint": stack.enter_context(endpoint(store))}}
+    check_races(stack, mount, faults, redis if hosts == "redis" else None)
+
+
+@pytest.mark.integration
+def test_postgresql(postgresql, stack):
+    faults = Faults()
+
+    class LosesCommitReplies(Link):
+        def _relay(self, direction, source, target):
+            with contextlib.suppress(OSError):
+                while data := source.recv(65536):
+                    if direction == "replies" and b"COMMIT\0" in data and faults.strikes():
+                        break
+                    target.sendall(data)
+            with contextlib.suppress(OSError):
+                target.shutdown(socket.SHUT_RDWR)
+
+    link = stack.enter_context(LosesCommitReplies(postgresql["port"]))
+    check_races(stack, {"type": "sqlfs", "sql": {**postgresql, "port": link.port}}, faults)

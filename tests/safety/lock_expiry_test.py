@@ -1,0 +1,88 @@
+"""A mutation changes nothing after its path lock has expired."""
+
+import contextlib
+import sqlite3
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from hosts import Link
+from lock_peer import lease_ctx
+from nodes import Node, new_s3_tree
+from s3_deployed import endpoint, send
+from s3_test import minio  # noqa: F401 (a fixture)
+from support import wait_until
+
+EXPIRE_S = 3
+FILE = "/local/a/f"
+
+
+def lock_options(redis_port: int | None) -> dict:
+    """Without Redis, the locks are files."""
+    pathlock = {"lock_expire_secs": EXPIRE_S, "lock_timeout_secs": 60}
+    if redis_port is None:
+        return {"pathlock": pathlock}
+    redis = {"endpoints": [f"redis://127.0.0.1:{redis_port}"], "command_timeout_ms": 5000}
+    return {"pathlock": {**pathlock, "provider": "cache"},
+            "cache": {"runtime_enabled": True, "provider": "redis", "redis": redis}}
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as resources:
+        yield resources
+
+
+def start_write(stack, holder: Node, uses_lease: bool = False):
+    ctx = lease_ctx(holder.call("pathlock_acquire_exact", {}, FILE, 0.0)) if uses_lease else {}
+    return stack.enter_context(ThreadPoolExecutor(1)).submit(holder.call, "write", FILE, b"late", 3, ctx)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("provider, uses_lease", [("filesystem", False), ("filesystem", True), ("cache", True)])
+def test_a_holder_that_is_cut_off_from_s3_sends_nothing_later(minio, redis, stack, provider, uses_lease):
+    is_cut, is_healed, puts = threading.Event(), threading.Event(), []
+
+    def store(request):
+        if request.body == b"late":
+            puts.append(request)
+            is_cut.set()
+        if is_cut.is_set() and not is_healed.is_set():
+            is_healed.wait(120)
+            return None
+        return send(minio, request)
+
+    plugin, direct = new_s3_tree(minio)
+    link, in_redis = stack.enter_context(Link(redis.port)), provider == "cache"
+    holder = stack.enter_context(Node((plugin, {**direct, "endpoint": stack.enter_context(endpoint(store))}),
+                                      options=lock_options(link.port if in_redis else None)))
+    other = stack.enter_context(Node((plugin, direct), options=lock_options(redis.port if in_redis else None)))
+    holder.call("write", FILE, b"old")
+    writing = start_write(stack, holder, uses_lease)
+    assert wait_until(lambda: is_cut.is_set() or writing.done())
+    link.cut()
+    other.call("pathlock_acquire_exact", {}, FILE, 60.0)
+    is_healed.set()
+    assert "outcome unknown" in str(writing.exception())
+    assert len(puts) == 1 and other.content(FILE) == b"old"
+
+
+@pytest.mark.parametrize("is_renewed", [True, False])
+def test_a_transaction_commits_only_while_its_lock_is_renewed(redis, stack, tmp_path, is_renewed):
+    link = stack.enter_context(Link(redis.port))
+    tree = ("sqlfs", {"db_path": str(tmp_path / "tree.db"), "busy_timeout_ms": 60_000})
+    holder = stack.enter_context(Node(tree, options=lock_options(link.port)))
+    other = stack.enter_context(Node(tree, options=lock_options(redis.port)))
+    holder.call("write", FILE, b"old")
+    with contextlib.closing(sqlite3.connect(tmp_path / "tree.db", isolation_level=None)) as database:
+        database.execute("BEGIN IMMEDIATE")
+        writing = start_write(stack, holder)
+        assert wait_until(lambda: other.call("pathlock_is_locked", {}, FILE) or writing.done())
+        time.sleep(EXPIRE_S + 0.5 if is_renewed else 0.5)
+        if not is_renewed:
+            link.cut()
+            other.call("pathlock_acquire_exact", {}, FILE, 60.0)
+    assert writing.result() if is_renewed else "path lock has expired" in str(writing.exception())
+    assert other.content(FILE) == (b"late" if is_renewed else b"old")

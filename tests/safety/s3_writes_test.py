@@ -1,0 +1,266 @@
+"""A mutation in S3 is applied once, is not applied, or has an unknown outcome. Its result says which."""
+
+import contextlib
+import json
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+
+import pytest
+
+from deployed import ragfs, server, succeeds
+from hosts import Host
+from nodes import Node, new_s3_tree
+from s3_deployed import DENIED, Request, cli, endpoint, objects_below, put_objects, send, use_keys
+from s3_test import minio  # noqa: F401 (a fixture)
+from support import wait_until
+
+pytestmark = pytest.mark.integration
+
+LOST = None
+EMPTY_OK = (200, {}, b"")
+SLOW_DOWN = (503, {}, b"<Error><Code>SlowDown</Code></Error>")
+BAD_REPLIES = (LOST, EMPTY_OK, SLOW_DOWN, (503, {}, b""), (429, {}, b""), (500, {}, b""),
+               (200, {}, b"<Error><Code>InternalError</Code></Error>"))
+LARGE = "x" * (5 << 20) + "end"
+
+
+class Store:
+    """MinIO behind a proxy. Requests are matched by their method and a part of "PATH?QUERY_NAMES"."""
+
+    def __init__(self, direct: str, stack: contextlib.ExitStack):
+        self.direct, self.stack, self.rules, self.ignores = direct, stack, [], lambda _: False
+        self.url = stack.enter_context(endpoint(self._respond))
+        self.in_background = stack.enter_context(ThreadPoolExecutor()).submit
+
+    def _respond(self, request):
+        if self.ignores(request):
+            request.headers = {name: value for name, value in request.headers.items() if not name.startswith("if-")}
+        for rule in list(self.rules):
+            method, part, handle = rule
+            if request.method == method and part in f"{request.path}?{'&'.join(request.query)}":
+                self.rules.remove(rule)
+                return handle(request)
+        return send(self.direct, request)
+
+    def fail(self, method: str, part: str, reply, is_applied: bool, then=lambda: None) -> None:
+        """Answers the next such request with `reply`, after calling `then`."""
+
+        def handle(request):
+            if is_applied:
+                send(self.direct, request)
+            then()
+            return reply
+
+        self.rules.append((method, part, handle))
+
+    @contextlib.contextmanager
+    def holding(self, method: str, part: str, *call):
+        """Starts `call` and yields its future. Its first such request reaches the store after the block."""
+        arrived, released = threading.Event(), threading.Event()
+        self.rules.append((method, part, lambda request: (arrived.set(), released.wait(), send(self.direct, request))[2]))
+        future = self.in_background(*call)
+        try:
+            assert wait_until(lambda: arrived.is_set() or future.done()) and arrived.is_set(), future.result()
+            yield future
+        finally:
+            released.set()
+
+    def serve(self, host: Host | None = None, **options) -> "Client":
+        s3 = {"bucket": "tree", "endpoint": self.url, "prefix": "p", "part_bytes": "5MiB", "attempts": 2}
+        options["mounts"] = f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n"
+        return Client(self.stack.enter_context(host.call(server, **options) if host else server(**options)))
+
+    def files(self) -> dict:
+        return objects_below(self.direct, "p/")
+
+    def has_uploads(self) -> bool:
+        return b"<UploadId>" in send(self.direct, Request("GET", "/tree", {"uploads": "", "prefix": "p/f"}, {}))[2]
+
+
+class Client:
+    """Each mutation returns "ok", or the status and the body of its error."""
+
+    def __init__(self, served):
+        self.served = served
+
+    def _call(self, method: str, target: str, body=None, etag: str = "") -> str:
+        status, _, text = self.served.request(method, f"/api/v1/{target}", body, {"If-Match": etag} if etag else {})
+        return "ok" if status == 200 else f"{status} {text.decode()}"
+
+    def etag(self, name: str) -> str:
+        return self.served.request("GET", f"/api/v1/files?path=/s3/{name}")[1]["ETag"]
+
+    def write(self, name: str, text: str, etag: str = "") -> str:
+        return self._call("PUT", f"files?path=/s3/{name}", text, etag)
+
+    def append(self, name: str, text: str, etag: str = "") -> str:
+        return self.write(f"{name}&append=true", text, etag)
+
+    def remove(self, name: str, etag: str = "") -> str:
+        return self._call("DELETE", f"files?path=/s3/{name}", etag=etag)
+
+    def rename(self, source: str, target: str) -> str:
+        return self._call("POST", f"rename?path=/s3/{source}", json.dumps({"newPath": f"/s3/{target}"}))
+
+
+@pytest.fixture
+def store(minio, monkeypatch):
+    use_keys(monkeypatch)
+    with contextlib.ExitStack() as stack:
+        yield Store(minio, stack)
+
+
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_each_request_is_applied_once_whatever_its_reply(store, is_applied):
+    client = store.serve()
+    for reply in BAD_REPLIES:
+        put_objects(store.direct, {"p/f": "old", "p/d/a": "a", "p/d/b": "b"})
+        steps = [("POST", "?delete", lambda: client.remove("d&recursive=true"), {"f": "old"}),
+                 ("PUT", "/f?", lambda: client.append("f", "+"), {"f": "old+"}),
+                 ("PUT", "/f?", lambda: client.write("f", "new"), {"f": "new"}),
+                 ("PUT", "/f?", lambda: client.write("f", "if", client.etag("f")), {"f": "if"}),
+                 ("DELETE", "/f?", lambda: client.remove("f"), {}),
+                 ("PUT", "/f?", lambda: client.append("f", "created"), {"f": "created"})]
+        if is_applied or reply is not LOST:  # a request that may be in transit keeps the paths locked
+            steps += [("PUT", "/g?", lambda: client.rename("f", "g"), {"g": "created"}),
+                      ("DELETE", "/g?", lambda: client.rename("g", "f"), {"f": "created"})]
+        for method, part, call, expected in steps:
+            store.fail(method, part, reply, is_applied)
+            assert (call(), store.files(), store.rules) == ("ok", expected, []), reply
+
+
+def test_a_write_that_was_applied_is_not_reported_as_rejected(store):
+    client = store.serve()
+    assert client.write("f", "") == "ok"
+    for reply in ((412, {}, b""), (400, {}, b""), DENIED):
+        store.fail("PUT", "/f?", reply, is_applied=True)
+        assert client.append("f", "+") == "ok"
+    assert store.files() == {"f": "+++"}
+
+
+def test_an_upload_needs_proof_and_is_aborted_without_it(store):
+    client = store.serve()
+    assert client.write("f", "old") == "ok"
+    for _ in range(2):
+        store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=False)
+    assert "outcome unknown" in client.write("f", LARGE)
+    assert store.files() == {"f": "old"} and not store.has_uploads()
+    store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=True)
+    assert client.write("f", LARGE) == "ok" and store.files() == {"f": LARGE}
+
+    impatient = store.serve(server="request_timeout_ms: 5000")
+    with store.holding("PUT", "/f?partNumber", impatient.write, "f", LARGE) as writing:
+        assert store.has_uploads()
+        assert writing.result() != "ok" and not store.has_uploads()
+
+
+def test_a_retry_does_not_undo_later_writes(store, tmp_path):
+    first, second = store.serve(), store.serve()
+    for later, result in ((16, "ok"), (40, "outcome unknown")):
+        assert first.write("f", "") == "ok"
+        store.fail("PUT", "/f?", LOST, True, lambda: [second.append("f", "b") for _ in range(later)])
+        assert result in first.append("f", "a") and store.files() == {"f": "a" + "b" * later}
+    store.fail("PUT", "/f?", SLOW_DOWN, True, lambda: second.append("f", "b"))
+    assert first.write("f", "a") == "ok" and store.files() == {"f": "ab"}
+
+    put_objects(store.direct, {"p/d/source": "copied"})
+    for method, part, command in (("PUT", "/d/f?", "write /local/d/f a"), ("PUT", "/d/f?", "write --append /local/d/f a"),
+                                  ("PUT", "/d/f?", "cp /local/d/source /local/d/f"),
+                                  ("DELETE", "/d/f?", "rm /local/d/f"), ("POST", "?delete", "rm -r /local/d")):
+        store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {"p/d/f": command}))
+        assert "outcome unknown" in ragfs(*cli(tmp_path, store.url, "p"), *command.split()).stderr, command
+        assert store.files()["d/f"] == command
+
+
+def overlap(store: Store, method: str, part: str, first: tuple, second: tuple, seconds: float = 0.5) -> list[str]:
+    """Runs `second` while a request of `first` is in transit. Returns "ok" or the status of each."""
+    with store.holding(method, part, *first) as running:
+        following = store.in_background(*second)
+        wait([following], seconds)  # it finishes now only if nothing excludes it
+    return [running.result()[:3], following.result()[:3]]
+
+
+@pytest.mark.parametrize("hosts", ["one_host", "redis"])
+def test_races_with_a_delete_whose_condition_is_ignored(store, redis, hosts):
+    cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
+    a, b = (store.serve(store.stack.enter_context(Host()), cache=cache) if hosts == "redis" else store.serve()
+            for _ in range(2))
+    assert a.write("f", "old") == "ok"
+    etag = a.etag("f")
+    assert overlap(store, "DELETE", "/f?", (a.remove, "f", etag), (b.write, "f", "new", etag)) == ["ok", "412"]
+    assert a.write("f", "old") == "ok"
+    assert overlap(store, "PUT", "/f?", (b.write, "f", "new", etag), (a.remove, "f", etag)) == ["ok", "412"]
+    assert overlap(store, "DELETE", "/f?", (a.rename, "f", "d/g"), (b.append, "f", "+")) == ["ok", "ok"]
+    assert overlap(store, "PUT", "/f?", (b.append, "f", "+"), (a.rename, "f", "d/h")) == ["ok", "ok"]
+    assert overlap(store, "POST", "?delete", (a.rename, "d", "e"), (b.write, "d/g", "later")) == ["ok", "ok"]
+    assert store.files() == {"e/g": "new", "e/h": "++", "d/g": "later"}
+    assert overlap(store, "PUT", "/d/g?", (b.append, "d/g", "+"), (a.remove, "d/g")) == ["ok", "ok"]
+    assert "d/g" not in store.files()
+
+
+@pytest.mark.parametrize("method, old", [("PUT", "old"), ("POST", LARGE)], ids=["put", "upload"])
+def test_appends_on_a_store_that_ignores_their_condition(store, method, old):
+    store.ignores = lambda request: request.method == method
+    a, b = store.serve(), store.serve()
+    assert a.write("f", old) == "ok"
+    part = "/f?" if method == "PUT" else "/f?uploadId"
+    assert overlap(store, method, part, (a.append, "f", "a"), (b.append, "f", "b"), seconds=2) == ["ok", "ok"]
+    assert store.files()["f"].removeprefix(old) == "ab"
+
+
+def test_a_slow_move_keeps_its_lock(store):
+    a, b = store.serve(), store.serve()
+    assert a.write("f", "old") == "ok"
+    assert overlap(store, "DELETE", "/f?", (a.rename, "f", "g"), (b.write, "f", "new"), seconds=14) == ["ok", "ok"]
+    assert store.files() == {"f": "new", "g": "old"}
+
+
+def test_a_stopped_move_loses_its_lock_and_deletes_nothing(store):
+    a, b = store.serve(), store.serve()
+    assert a.write("f", "same") == "ok"
+    with store.holding("PUT", "/g?", a.rename, "f", "g") as moving:
+        a.served.process.send_signal(signal.SIGSTOP)
+        written = b.write("f", "same")
+    a.served.process.send_signal(signal.SIGCONT)
+    assert written == "ok" and moving.result() != "ok" and store.files()["f"] == "same"
+
+
+def test_hosts_without_a_common_lock_are_refused(store, tmp_path):
+    options = cli(tmp_path, store.url, "p")
+    with Host() as one, Host() as other:
+        for host in (one, other, one):
+            host.call(succeeds, *options, "write", "/local/f", "x")
+        message = other.call(ragfs, *options, "mv", "/local/f", "/local/g").stderr
+        assert "cache.coordination.redis" in message and "pathlock.provider" in message and store.files() == {"f": "x"}
+        other.call(succeeds, *cli(tmp_path, store.url, "p", "filesystem"), "mv", "/local/f", "/local/g")
+    assert store.files() == {"g": "x"}
+
+
+def test_doctor_shows_the_conditions(store, tmp_path):
+    assert ("enforced: If-None-Match on PUT, If-Match on PUT, conditions on multipart uploads; ignored: If-Match on PUT "
+            "of a missing key, If-Match on DELETE, ETags in") in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
+    store.ignores = lambda _: True
+    assert "enforced: none" in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
+    assert store.files() == {}
+
+
+def test_a_release_never_deletes_the_lock_of_the_next_holder(store):
+    plugin, parameters = new_s3_tree(store.url)
+    with Node((plugin, {**parameters, "prefix": "p"})) as node:
+        def lock(name: str) -> tuple[dict, str]:
+            lease = node.call("pathlock_acquire_exact", {}, f"/local/{name}", 0.0)
+            return lease, lease["lock_paths"][0].removeprefix("/local/")
+
+        lease, file = lock("f")
+        token = f"next:{time.time_ns()}:E"
+        store.fail("DELETE", file, LOST, True, lambda: put_objects(store.direct, {f"p/{file}": token}))
+        node.call("pathlock_release", {}, lease)
+        assert store.files()[file] == token
+
+        lease, file = lock("g")
+        store.fail("DELETE", file, LOST, is_applied=False)  # it could still arrive, so nobody may hold the lock yet
+        node.call("pathlock_release", {}, lease)
+        with pytest.raises(RuntimeError, match="LockAcquisitionError"):
+            lock("g")
