@@ -331,7 +331,7 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   });
   if (!modified) return std::unexpected(std::move(modified.error()));
   const Result<FileInfo> info = stat(ctx, path);
-  if (!info) return std::unexpected(info.error());
+  if (!info) return WriteResult{data.size(), {.cacheable = false}};  // an error would make the caller write again
   return WriteResult{data.size(),
                      {.size = info->size,
                       .mode = info->mode,

@@ -50,7 +50,8 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
   // The rest of such a message may name a bucket or a host path, but the client must learn that the move is half done.
   const bool is_partial_move = error.message.contains("; repeat the move");
   const std::string_view next_step = is_partial_move ? "; repeat the move to finish it" : "";
-  return {error.code, fmt::format("{}{}{}", subject, advice_for(error.code), next_step)};
+  const std::string_view outcome = error.message.contains("outcome unknown") ? ": outcome unknown" : "";
+  return {error.code, fmt::format("{}{}{}{}", subject, outcome, advice_for(error.code), next_step)};
 }
 
 CacheReport redact(const Caller& caller, CacheReport report) {

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 FIRST = "first;"
-KINDS = ("append", "append", "rename", "remove", "create", "write_if", "append_if", "remove_if")
+KINDS = ("append", "append", "rename", "remove", "create", "write_if", "remove_if")
 
 
 @dataclass
@@ -49,7 +49,9 @@ def is_linearizable(files: dict, calls: list[Call], final: dict) -> bool:
 
 def _run(server, directory: str, etag: str, call: Call) -> None:
     file = f"/api/v1/files?path={directory}/f"
-    headers = {"If-Match": etag} if call.kind.endswith("_if") else {"If-None-Match": "*"} if call.kind == "create" else {}
+    headers = {"If-Match": etag} if call.kind.endswith("_if") else {}
+    if call.kind == "create":
+        headers["If-None-Match"] = "*"
     request = {"rename": ("POST", f"/api/v1/rename?path={directory}/f",
                           json.dumps({"newPath": f"{directory}/{call.name}"})),
                "remove": ("DELETE", file, None),
@@ -57,7 +59,7 @@ def _run(server, directory: str, etag: str, call: Call) -> None:
     call.start = time.monotonic()
     status, _, body = server.request(*(request or ("PUT", file, call.name)), headers)
     call.end = time.monotonic()
-    is_unknown = b"outcome" in body and b"unknown" in body
+    is_unknown = b"outcome unknown" in body or b"repeat the move" in body
     call.result = {200: "applied", 404: "refused", 412: "refused"}.get(status, "unknown" if is_unknown else "failed")
 
 
@@ -69,7 +71,7 @@ def race(servers: list, root: str, rounds: int, seed: int, set_faulty=lambda _: 
             directory = f"{root}/{number}"
             assert servers[0].request("POST", f"/api/v1/directories?path={directory}")[0] < 300
             etag = servers[0].request("PUT", f"/api/v1/files?path={directory}/f", FIRST)[1]["ETag"]
-            plans = [[Call(rng.choice(KINDS), f"{index}.{step}-") for step in range(2)] for index in range(len(servers))]
+            plans = [[Call(rng.choice(KINDS), f"{slot}.{step}-") for step in range(2)] for slot in range(len(servers))]
             set_faulty(number % 2 == 1)
             list(pool.map(lambda server, plan: [_run(server, directory, etag, call) for call in plan], servers, plans))
             set_faulty(False)

@@ -59,7 +59,13 @@ class Store:
     def holding(self, method: str, part: str, *call):
         """Starts `call` and yields its future. Its first such request reaches the store after the block."""
         arrived, released = threading.Event(), threading.Event()
-        self.rules.append((method, part, lambda request: (arrived.set(), released.wait(), send(self.direct, request))[2]))
+
+        def handle(request):
+            arrived.set()
+            released.wait()
+            return send(self.direct, request)
+
+        self.rules.append((method, part, handle))
         future = self.in_background(*call)
         try:
             assert wait_until(lambda: arrived.is_set() or future.done()) and arrived.is_set(), future.result()
@@ -166,7 +172,8 @@ def test_a_retry_does_not_undo_later_writes(store, tmp_path):
     assert first.write("f", "a") == "ok" and store.files() == {"f": "ab"}
 
     put_objects(store.direct, {"p/d/source": "copied"})
-    for method, part, command in (("PUT", "/d/f?", "write /local/d/f a"), ("PUT", "/d/f?", "write --append /local/d/f a"),
+    for method, part, command in (("PUT", "/d/f?", "write /local/d/f a"),
+                                  ("PUT", "/d/f?", "write --append /local/d/f a"),
                                   ("PUT", "/d/f?", "cp /local/d/source /local/d/f"),
                                   ("DELETE", "/d/f?", "rm /local/d/f"), ("POST", "?delete", "rm -r /local/d")):
         store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {"p/d/f": command}))
@@ -239,8 +246,8 @@ def test_hosts_without_a_common_lock_are_refused(store, tmp_path):
 
 
 def test_doctor_shows_the_conditions(store, tmp_path):
-    assert ("enforced: If-None-Match on PUT, If-Match on PUT, conditions on multipart uploads; ignored: If-Match on PUT "
-            "of a missing key, If-Match on DELETE, ETags in") in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
+    assert ("enforced: If-None-Match on PUT, If-Match on PUT, conditions on multipart uploads; ignored: If-Match on "
+            "PUT of a missing key, If-Match on DELETE, ETags in") in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
     store.ignores = lambda _: True
     assert "enforced: none" in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
     assert store.files() == {}

@@ -224,7 +224,7 @@ Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView 
   Result<bool> removed = now ? Result<bool>(!*now) : std::unexpected(now.error());
   if (now && *now && (*now)->etag == source.etag) removed = bucket_.remove(call, key, source.etag);
   if (removed && *removed) return {};
-  const std::string reason = removed ? "it was modified concurrently" : removed.error().message;
+  const std::string reason = removed ? "it was modified concurrently" : removed.error().message + "; repeat the move";
   return fail(removed ? ErrorCode::io : removed.error().code,
               fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
 }
