@@ -107,13 +107,13 @@ TEST_F(S3Faults, HonorsTheCallersDeadline) {
   EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 5'000'000'000);
 }
 
-// The last attempt was certainly not applied, but the first may have been, or may still be queued in a proxy.
+// The store fails after the first attempt, so nothing shows whether that was applied.
 TEST_F(S3Faults, LostResponseMakesTheOutcomeUnknown) {
   open();
   put("/f", "old");
   for (const char* method : {"PUT", "DELETE"}) {
     proxy.set_handler([=, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
-      if (request.method != method) return ProxyAction();
+      if (request.method != method && *first) return ProxyAction();
       return first->exchange(false) ? ProxyAction{.kind = ProxyAction::Kind::drop_response} : ProxyAction::status(503);
     });
     const auto expect_unknown = [](const auto& result) {
@@ -145,7 +145,7 @@ TEST_F(S3Faults, RetriedConditionalWriteIsAppliedOnce) {
   EXPECT_EQ(get("/lock"), "still mine!") << "appended once";
 }
 
-// As above, but another client modifies the object between the two attempts.
+// As above, but another client modifies the object before the outcome is checked.
 TEST_F(S3Faults, RetriedConditionalWriteIsRecognizedAfterLaterWrites) {
   open();
   const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
@@ -153,9 +153,9 @@ TEST_F(S3Faults, RetriedConditionalWriteIsRecognizedAfterLaterWrites) {
     return kind(to.write(Context(), P("/f"), text, 0, WriteFlag::append));
   };
   const auto lose_first_put = [&] {
-    proxy.set_handler([&, puts = std::make_shared<std::atomic<int>>(0)](const ProxyRequest& request) {
-      if (!is_put(request)) return ProxyAction();
-      const int before = puts->fetch_add(1);
+    proxy.set_handler([&, seen = std::make_shared<std::atomic<int>>(0)](const ProxyRequest& request) {
+      if (!is_put(request) && *seen == 0) return ProxyAction();
+      const int before = seen->fetch_add(1);
       if (before == 0) return ProxyAction{.kind = ProxyAction::Kind::drop_response};
       if (before == 1) {
         for (const char* text : {"theirs,", "theirs too,"}) EXPECT_EQ(append(*second_client, text), "ok");
