@@ -60,7 +60,8 @@ ragfs_only_with(REDIS ragfs_backends_queue DEPS ragfs_clients_redis ragfs_client
 ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_coordination ragfs_locks ragfs_clients_s3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
 
-ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot
+ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch;ragfs/cache/scan"
+              PROFILE hot
               DEPS ragfs_coordination ragfs_locks)
 
 ragfs_library(store_index ragfs/store/index DEPS ragfs_base)

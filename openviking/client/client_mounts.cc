@@ -61,6 +61,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   if (!ignored) return std::unexpected(ignored.error());
   const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
   config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
+  config.revalidate_ms = instance_.config().python.revalidate_ms;
   const Result<Durability> durability = parse_durability(config.durability);
   if (!durability) return std::unexpected(durability.error());
   if (auto parsed = parse_mount_parameters(parameters, options_.runtime.has_value(), config); !parsed) {

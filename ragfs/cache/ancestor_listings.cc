@@ -141,6 +141,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) 
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
   }
+  target.at.waited_for_backend = true;
   CachedStat answer = fetch_upward(ctx, path, dir);
   // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
   if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);

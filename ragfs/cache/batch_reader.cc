@@ -72,7 +72,9 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, Bytes payload) {
-    reads_.count_hit(paths[i], payload, /*triggers_read_ahead=*/false);
+    const MountPath in_memory(mount_, paths[i]);
+    reads_.count_hit(slots[i] == kNoSlot ? in_memory : lookups.target(slots[i]), payload,
+                     /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
   };
   for (size_t i = 0; i < paths.size(); ++i) {
@@ -146,7 +148,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
       if (!listed) return false;
       results[i] = *std::move(listed);
     }
-    mount_.counters().add(CacheCounter::stat_hit);
+    reads_.count_stat_hit(lookups.target(files[i]));
     return true;
   };
   for (size_t i = 0; i < paths.size(); ++i) {
@@ -173,7 +175,7 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   const auto serve = [&](size_t i, const CacheHit& hit) {
     const auto view = ListingView::parse(hit.envelope.payload);
     if (!view) return;
-    reads_.count_listing_hit(paths[i]);
+    reads_.count_listing_hit(paths[i], slots[i] != kNoSlot && lookups.target(slots[i]).at.waited_for_backend);
     results[i] = view->entries();
   };
   for (size_t i = 0; i < paths.size(); ++i) {

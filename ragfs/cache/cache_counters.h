@@ -33,6 +33,7 @@ enum class CacheCounter : uint8_t {
   prefetch_throttled,  // triggers skipped because the read rate was high
   prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
   prefetch_failed,     // failed backend reads of prefetches
+  scan_requests,       // listing requests of scans
   bypass,              // calls that skipped the cache: by policy, on request, or because it is off
   stale_record,        // entries rejected by a path record
   stale_generation,    // entries rejected by a subtree record
@@ -86,6 +87,7 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "prefetch_throttled",
     "prefetch_low_yield",
     "prefetch_failed",
+    "scan_requests",
     "bypass",
     "stale_record",
     "stale_generation",

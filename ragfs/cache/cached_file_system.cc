@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/scan/scanner.h"
 #include "ragfs/fs/exception_barrier.h"
 
 namespace ragfs {
@@ -34,7 +35,11 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       walker_(mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
               domain_->tiers().has_memory_tier(), read_ahead_.get()),
       warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
-      outside_changes_(mount_) {}
+      outside_changes_(mount_) {
+  if (Scanner::max_requests(config) == 0) return;
+  scanner_ = std::make_unique<Scanner>(mount_, domain_->clock(), config, domain_->active_scanners());
+  mount_.set_scanner(scanner_.get());
+}
 
 CachedFileSystem::~CachedFileSystem() = default;
 
@@ -66,6 +71,11 @@ void CachedFileSystem::warm_in_background() {
   if (read_ahead_) read_ahead_->warm(mount_.identity()->hot.top(PathView(), CacheWarmer::kMaxKeys));
 }
 
-bool CachedFileSystem::stop_prefetch(Deadline deadline) { return !read_ahead_ || read_ahead_->stop(deadline); }
+bool CachedFileSystem::stop_prefetch(Deadline deadline) {
+  if (scanner_) scanner_->stop();
+  return !read_ahead_ || read_ahead_->stop(deadline);
+}
+
+std::string CachedFileSystem::scan_warning() const { return scanner_ ? scanner_->warning() : std::string(); }
 
 }  // namespace ragfs

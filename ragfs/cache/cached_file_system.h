@@ -152,9 +152,11 @@ class CachedFileSystem final : public FileSystem {
 
   // Loads the hot keys (the most frequently read entries) on the prefetch threads. No effect if prefetching is off.
   void warm_in_background();
-  // Stops prefetching for this mount and waits for running tasks. Returns false at the deadline.
+  // Stops scans and prefetching for this mount, and waits for running prefetches. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);
 
+  // See Scanner::warning().
+  std::string scan_warning() const;
   uint64_t count(CacheCounter counter) const { return mount_.counters().read(counter); }
   // Latencies of the backend calls for missed files and listings.
   LatencySnapshot backend_reads() const { return mount_.read_latency().snapshot(); }
@@ -165,6 +167,7 @@ class CachedFileSystem final : public FileSystem {
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;
   KnownDirectories directories_;
+  std::unique_ptr<Scanner> scanner_;       // nullptr unless the mount scans
   std::unique_ptr<ReadAhead> read_ahead_;  // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;

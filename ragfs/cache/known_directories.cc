@@ -29,13 +29,33 @@ bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
          !clock_.has_age(entry.time_ns, mount_.max_age_ns()) && !mount_.root_moved();
 }
 
+std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
+  const MountPath directory(mount_, path);
+  const std::optional<ReadStart> scan =
+      directory.at.confirmations->find(directory.at, ObjectKind::subtree, Confirmations::kIsDirectory);
+  if (!scan) return std::nullopt;
+  Entry entry{kDefaultDirMode, 0, 0, scan->stamp, scan->time_ns, Path(path), scan->stamp};
+  // Another program may have removed a known path from before the scan.
+  if (old != nullptr && old->known_path_stamp.epoch == scan->stamp.epoch &&
+      old->known_path_stamp.position > scan->stamp.position) {
+    entry.known_path = old->known_path;
+    entry.known_path_stamp = old->known_path_stamp;
+  }
+  return is_valid(path, entry) ? std::optional(std::move(entry)) : std::nullopt;
+}
+
 std::optional<FileInfo> KnownDirectories::find(PathView path) {
   if (!is_enabled()) return std::nullopt;
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
-  if (found == shard.entries.end() || !is_valid(path, found->second)) return std::nullopt;
-  const Entry& entry = found->second;
+  const Entry* const stored = found == shard.entries.end() ? nullptr : &found->second;
+  std::optional<Entry> scanned;
+  if (stored == nullptr || !is_valid(path, *stored)) {
+    scanned = from_scan(path, stored);
+    if (!scanned) return std::nullopt;
+  }
+  const Entry& entry = scanned ? *scanned : *stored;
   return FileInfo{.name = std::string(path.is_root() ? "/" : path.name()),
                   .size = entry.size,
                   .mode = entry.mode,
@@ -45,6 +65,7 @@ std::optional<FileInfo> KnownDirectories::find(PathView path) {
 
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
   if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) || !mount_.serves(path)) return;
+  mount_.report_cached(path, ObjectKind::subtree);
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();

@@ -68,6 +68,8 @@ class KnownDirectories {
 
   Shard& shard_of(PathView path);
   bool is_valid(PathView path, const Entry& entry) const;
+  // Returns a valid entry if a scan has found the directory. `old` is its invalid entry, or nullptr.
+  std::optional<Entry> from_scan(PathView path, const Entry* old) const;
 
   const MountState& mount_;
   const DomainClock& clock_;

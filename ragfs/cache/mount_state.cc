@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/cache/scan/scanner.h"
 
 namespace ragfs {
 namespace {
@@ -14,6 +15,17 @@ std::string_view identity_of(const CachedMountConfig& config, const FileSystem& 
 }
 
 int64_t limit_ns(int64_t ms) { return ms > 0 ? ms * kNsPerMs : INT64_MAX; }
+
+// With scans, an earlier limit costs nothing. The margin lets the read that finds a change end within `revalidate_ms`.
+int64_t due_age_ns(const CachedMountConfig& config) {
+  const int64_t age_ns = config.revalidate_ms * kNsPerMs;
+  return Scanner::max_requests(config) > 0 ? age_ns - age_ns / 50 : age_ns;
+}
+
+// A key may need further slots for its directory, and the table needs free slots.
+size_t max_confirmation_slots(const CachedMountConfig& config) {
+  return std::max(Scanner::max_requests(config) * kKeysPerPage * 4, size_t{1} << 18);
+}
 
 }  // namespace
 
@@ -37,12 +49,13 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       nested_root_(prefix_.empty() ? nullptr : identity_->nested.add(prefix_)),
       cacheable_(!identity_of(config, backend).empty() && !backend.traits().case_insensitive),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
-      revalidate_ns_(config.revalidate_ms * kNsPerMs),
+      revalidate_ns_(due_age_ns(config)),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       filled_keys_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>()
                                                                                 : nullptr),
-      enabled_(config.enabled) {
+      enabled_(config.enabled),
+      confirmations_(backend, clock, revalidate_ns_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
 }
 
@@ -53,8 +66,13 @@ std::optional<PathView> MountState::to_mount_path(const std::string& identity_pa
   return path.is_within(prefix) ? std::optional(path.relative_to(prefix)) : std::nullopt;
 }
 
+void MountState::report_cached(PathView path, ObjectKind kind) const {
+  if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::stored);
+}
+
 void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
   identity_->hot.record(MountPath(*this, path).at.path, kind, reads);
+  if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::used);
 }
 
 }  // namespace ragfs

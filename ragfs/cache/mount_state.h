@@ -12,11 +12,13 @@
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/coherence/filled_keys.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/exception_barrier.h"
+#include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
 
@@ -26,11 +28,13 @@ struct CachedMountConfig {
   std::string identity_prefix = "/";  // the backend's root within the identity, for nested mounts of one tree
   bool enabled = true;
   IdentityUse use;
-  int64_t revalidate_ms = 0;   // older entries are compared with the backend's version; 0 = never
-  bool cached_walks = true;    // tree and glob use cached listings instead of the backend's implementation
-  bool cached_grep = false;    // grep reads files through the cache and fills it
-  uint32_t verify_one_in = 0;  // compare one in this many file hits with the backend; 0 = none
-  bool has_markers = false;    // mkdir() in an object store writes a key; otherwise it may create nothing
+  int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
+  bool cached_walks = true;               // tree and glob use cached listings instead of the backend's implementation
+  bool cached_grep = false;               // grep reads files through the cache and fills it
+  uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
+  bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
+  std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
+  int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
   SlowCalls slow_calls;  // of the backend; paths are relative to the mount
 
@@ -84,6 +88,11 @@ class MountState {
     return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
   }
 
+  // Call before the first request. `scanner` must exist until the last one has returned.
+  void set_scanner(Scanner* scanner) { scanner_ = scanner; }
+  // Adds a cached object to the scans, if the mount has any.
+  void report_cached(PathView path, ObjectKind kind) const;
+
   // Converts a path of the identity; empty if it lies outside this mount. The result points into the argument.
   std::optional<PathView> to_mount_path(const std::string& identity_path) const;
 
@@ -125,6 +134,8 @@ class MountState {
   const MountPolicy policy_;
   const std::unique_ptr<FilledKeys> filled_keys_;
   std::atomic<bool> enabled_;
+  Scanner* scanner_ = nullptr;
+  mutable Confirmations confirmations_;
   CacheCounters counters_;
   mutable LatencyHistogram read_latency_;
   mutable LatencyHistogram list_latency_;
@@ -136,7 +147,8 @@ class MountPath {
   [[gnu::always_inline]] MountPath(const MountState& mount, PathView path_in)
       : path(path_in),
         prefixed_(add_prefix(mount.prefix_, path_in)),
-        at(*mount.identity_, prefixed_.empty() ? path_in : PathView::from_normal(prefixed_)) {}
+        at(*mount.identity_, prefixed_.empty() ? path_in : PathView::from_normal(prefixed_), &mount.confirmations_,
+           mount.scanner_) {}
   MountPath(const MountPath&) = delete;
   MountPath& operator=(const MountPath&) = delete;
 

@@ -5,6 +5,7 @@
 
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/read_after_stat.h"
 #include "ragfs/cache/verifier.h"
 #include "ragfs/coordination/rules.h"
 
@@ -48,7 +49,8 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
     if (!data) data = data_of_hit(find_file(ctx, target), meta);
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
-      count_hit(path, *data, /*triggers_read_ahead=*/true);
+      if (ReadAfterStat::stat_has_waited()) target.at.waited_for_backend = true;
+      count_hit(target, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
     if (is_known_absent(ctx, target) || is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, path);
@@ -69,7 +71,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   std::optional<Bytes> data = try_payload(target);
   if (data && verifier_.defers_hit()) data.reset();  // sampled: the comparison would block, so report a miss
-  if (data) count_hit(path, *data, /*triggers_read_ahead=*/true);
+  if (data) count_hit(target, *data, /*triggers_read_ahead=*/true);
   return data;
 }
 
@@ -129,7 +131,7 @@ std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& ta
   if (mount_.root_moved()) return std::nullopt;
   std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
   if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
-    if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // a listing has no version
+    if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // only a scan confirms a listing
     if (!fills_.revalidate(ctx, mount_, target, *entry, listed_version(ctx, target))) return std::nullopt;
   }
   return std::move(entry);
@@ -153,13 +155,13 @@ std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const 
 
 bool ReadPath::is_known_absent(const Context& ctx, const MountPath& target) {
   if (!reader_.is_known_absent(target.at, ctx.deadline) || mount_.root_moved()) return false;
-  mount_.counters().add(CacheCounter::negative_hit);
+  count_answer(target, CacheCounter::negative_hit, CacheCounter::file_miss);
   return true;
 }
 
-bool ReadPath::is_unlisted(const Context& ctx, const MountPath& target) {
+bool ReadPath::is_unlisted(const Context& ctx, const MountPath& target, CacheCounter miss) {
   if (!ancestors_.is_absent(ctx, target)) return false;
-  mount_.counters().add(CacheCounter::negative_hit);
+  count_answer(target, CacheCounter::negative_hit, miss);
   return true;
 }
 
@@ -169,8 +171,9 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   return true;
 }
 
-void ReadPath::count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead) {
-  mount_.counters().add(CacheCounter::file_hit);
+void ReadPath::count_hit(const MountPath& target, const Bytes& payload, bool triggers_read_ahead) {
+  const PathView path = target.path;
+  count_answer(target, CacheCounter::file_hit, CacheCounter::file_miss);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
   mount_.track_read(path, ObjectKind::file);
   if (read_ahead_ != nullptr) [[unlikely]]
@@ -221,7 +224,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   mount_.track_read(path, ObjectKind::listing);
   if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
     if (const auto view = ListingView::parse(hit->envelope.payload)) {
-      count_listing_hit(path);
+      count_listing_hit(path, target.at.waited_for_backend);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
   }
@@ -229,7 +232,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const MountPath& target) {
-  if (is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
+  if (is_unlisted(ctx, target, CacheCounter::directory_miss)) return fail_at(ErrorCode::not_found, target.path);
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
   Result<SharedListing> listing = fills_.read_dir(ctx, mount_, target);
@@ -237,8 +240,8 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const MountPath
   return listing;
 }
 
-void ReadPath::count_listing_hit(PathView path) {
-  mount_.counters().add(CacheCounter::directory_hit);
+void ReadPath::count_listing_hit(PathView path, bool waited_for_backend) {
+  mount_.counters().add(waited_for_backend ? CacheCounter::directory_miss : CacheCounter::directory_hit);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
 }
 
@@ -253,9 +256,9 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
                   .kind = FileKind::file};
 }
 
-CachedStat ReadPath::stat_from_cache(const Context& ctx, PathView path) {
+CachedStat ReadPath::stat_from_cache(const Context& ctx, const MountPath& target) {
+  const PathView path = target.path;
   if (!may_answer_stat(ctx, path)) return std::nullopt;
-  const MountPath target(mount_, path);
   const std::optional<CacheHit> file = find(ctx, target, ObjectKind::file);
   return file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.find(ctx, target);
 }
@@ -265,19 +268,21 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
   const std::optional<CacheHit> file = try_find(MountPath(mount_, path), ObjectKind::file);
   CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
-  mount_.counters().add(CacheCounter::stat_hit);
+  if (!ReadAfterStat::absorb_stat(false)) mount_.counters().add(CacheCounter::stat_hit);
   return **std::move(cached);
 }
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
-  CachedStat cached = stat_from_cache(ctx, path);
+  const MountPath target(mount_, path);
+  CachedStat cached = stat_from_cache(ctx, target);
   if (!cached) return load_stat(ctx, path);
-  mount_.counters().add(CacheCounter::stat_hit);
+  if (!*cached || !ReadAfterStat::absorb_stat(target.at.waited_for_backend)) count_stat_hit(target);
   return *std::move(cached);
 }
 
 Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   mount_.counters().add(CacheCounter::stat_miss);
+  ReadAfterStat::absorb_stat(true);
   if (!may_answer_stat(ctx, path)) return mount_.backend().stat(ctx, path);
   const MountPath target(mount_, path);
   if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
@@ -293,8 +298,9 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     if (!root) return std::unexpected(root.error());
     return true;
   }
-  CachedStat cached = stat_from_cache(ctx, path);
-  mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
+  const MountPath target(mount_, path);
+  CachedStat cached = stat_from_cache(ctx, target);
+  mount_.counters().add(cached && !target.at.waited_for_backend ? CacheCounter::stat_hit : CacheCounter::stat_miss);
   if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, MountPath(mount_, path));
   if (!cached) return mount_.backend().exists(ctx, path);
   return cached->has_value();

@@ -55,21 +55,21 @@ class ReadPath {
   // The blocking lookup of a file, after a non-blocking one has missed.
   std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
   // True for an entry that is older than `revalidate_ms` or that the log cannot confirm. Such an entry is served only
-  // if the backend still has its version. It is then stored again with a new stamp.
+  // if the backend still has its version. It then gets a new stamp.
   bool needs_revalidation(const LookupResult& found) const;
   // Returns the entry if it may be served, after revalidating it if necessary.
   std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const MountPath& target);
-  // The same for the listings of its ancestors. May list one in the backend.
-  bool is_unlisted(const Context& ctx, const MountPath& target);
+  // The same for the listings of its ancestors. May list one in the backend, and then counts `miss` instead.
+  bool is_unlisted(const Context& ctx, const MountPath& target, CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
   // The same for a listing; also calls is_unlisted() and counts the miss.
   Result<SharedListing> load_listing(const Context& ctx, const MountPath& target);
 
   // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
-  CachedStat stat_from_cache(const Context& ctx, PathView path);
+  CachedStat stat_from_cache(const Context& ctx, const MountPath& target);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
     return ancestors_.stat_from_parent(path, parent_listing);
@@ -80,12 +80,18 @@ class ReadPath {
   bool is_known_directory(const Context& ctx, PathView path);
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
-  // for batches and walks.
-  void count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead);
+  // for batches and walks. An answer from the cache counts as a miss if the call has waited for the backend.
+  void count_hit(const MountPath& target, const Bytes& payload, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
-  void count_listing_hit(PathView path);
+  void count_listing_hit(PathView path, bool waited_for_backend = false);
+  void count_stat_hit(const MountPath& target) {
+    count_answer(target, CacheCounter::stat_hit, CacheCounter::stat_miss);
+  }
 
  private:
+  void count_answer(const MountPath& target, CacheCounter hit, CacheCounter miss) {
+    mount_.counters().add(target.at.waited_for_backend ? miss : hit);
+  }
   // If `meta` is given, reads the whole file and sets `*meta` on success.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta);
   Result<Bytes> read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,

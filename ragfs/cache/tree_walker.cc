@@ -164,7 +164,7 @@ class TreeWalker::ListingSource {
       fetched_.emplace(root.text(), *std::move(cached.front()));
       return;
     }
-    const CachedStat info = walker_.reads_.stat_from_cache(ctx_, root);
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx_, target);
     if (!info || (*info && (*info)->is_dir())) fetch_below(root, 1);
   }
 
@@ -240,7 +240,9 @@ class TreeWalker::ListingSource {
       earlier_requests = max_requests;
     }
     for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx_, walker_.mount_, dir, max_requests)) {
-      fetched_.try_emplace(listing.path.text(), std::move(listing.entries));
+      const bool is_new = fetched_.try_emplace(listing.path.text(), std::move(listing.entries)).second;
+      if (is_new && !ctx_.bypass_cache && walker_.mount_.serves(listing.path))
+        walker_.mount_.counters().add(CacheCounter::directory_miss);
     }
   }
 
@@ -382,30 +384,31 @@ Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path,
   source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     std::optional<Bytes> payload;
-    if (mount_.serves(file)) payload = reads_.try_payload(MountPath(mount_, file));
+    const MountPath target(mount_, file);
+    if (mount_.serves(file)) payload = reads_.try_payload(target);
     if (!payload) {
       mount_.counters().add(CacheCounter::bypass);
       return backend.read(ctx, file, offset, size);
     }
-    reads_.count_hit(file, *payload, /*triggers_read_ahead=*/false);
+    reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
   };
   return walk_grep(ctx, path, options, GrepStyle::local(), source, sink);
 }
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  const MountPath target(mount_, path);
   // The size usually comes from the cached listing that led to this file.
-  const CachedStat info = offset == 0 ? reads_.stat_from_cache(ctx, path) : std::nullopt;
+  const CachedStat info = offset == 0 ? reads_.stat_from_cache(ctx, target) : std::nullopt;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
   if (!is_small_file) return reads_.read(ctx, path, offset, size);
-  const MountPath target(mount_, path);
   std::optional<Bytes> payload = reads_.try_payload(target);
   if (!payload) {
     if (std::optional<CacheHit> hit = reads_.find_file(ctx, target)) payload = std::move(*hit).payload();
   }
   if (payload) {
-    reads_.count_hit(path, *payload, /*triggers_read_ahead=*/false);
+    reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(0, size);
   }
   reads_.count_miss(path, /*triggers_read_ahead=*/false);

@@ -459,6 +459,7 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();
   if (!allowed || !complete || !written.meta.cacheable) return std::nullopt;
+  mount_.report_cached(target.path, ObjectKind::file);
   return NewValue{target.at.path, data, written.meta, {.preferred = policy.preferred}};
 }
 

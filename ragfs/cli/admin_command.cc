@@ -115,6 +115,10 @@ void print_coordination(Console& console, const Json& coordination) {
     const std::string reason = console.name(status.at("reason").get<std::string>());
     console.line(fmt::format("mode        {} for {}{}{}", console.name(status.at("mode").get<std::string>()),
                              console.name(mount), reason.empty() ? "" : ": ", reason));
+    if (status.contains("scan_warning")) {
+      console.line(fmt::format("warning     {}: {}", console.name(mount),
+                               console.name(status.at("scan_warning").get<std::string>())));
+    }
   }
 }
 

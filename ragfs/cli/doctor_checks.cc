@@ -312,6 +312,9 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
 }
 
 Finding finding_of(const ComponentHealth& component) {
+  if (component.state == HealthState::ok && !component.hint.empty()) {
+    return {component.subject(), "warning: some cached reads wait for the backend", component.hint};
+  }
   if (component.state == HealthState::ok) {
     return {component.subject(),
             component.coordination.empty() ? "works" : "works; coordination mode " + component.coordination};

@@ -354,6 +354,10 @@ std::vector<Field> cache_policy_fields() {
       field("hot_keys", &CacheConfig::hot_keys)
           .help("Track the most frequently read files and listings for `ragfs cache top` and `cache warm`, and save "
                 "them in state_dir for the next run."),
+      field("scan_requests_per_minute", &CacheConfig::scan_requests_per_minute)
+          .help("Average limit on the S3 listings with which a long-running process revalidates cached objects before "
+                "they are due. One request covers up to 1,000 keys. 0: no scans.")
+          .range(0, 100'000),
       field("warm_on_start", &CacheConfig::warm_on_start)
           .help("After mounting, load the hot keys of the previous run in the background, within the limits of "
                 "`prefetch`."),
@@ -563,6 +567,9 @@ const Section& python_fields() {
       {field("durability", &PythonConfig::durability)
            .help("Durability of mounts whose `mount()` call does not set it, such as those of OpenViking.")
            .one_of({"sync", "atomic", "none"}),
+       field("revalidate_ms", &PythonConfig::revalidate_ms)
+           .help("`revalidate_ms` of the module's mounts: how long a change made outside RAGFS may stay unnoticed.")
+           .range(1, kDayMs, "ms"),
        field("metrics_listen", &PythonConfig::metrics_listen)
            .help("IP:PORT on which the module serves `GET /metrics`, without authentication; empty: disabled.")},
       {}};

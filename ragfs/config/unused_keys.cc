@@ -123,6 +123,11 @@ class UnusedKeyRules {
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";
     unused_if(cache.shared, {"verify_sample", "inherited", "negative", "warm_on_start"}, kShared);
     unused_if(cache.shared && cache.prefetch.enabled.value_or(true), {"prefetch"}, kShared);
+    const bool scans = cache.scan_requests_per_minute != 0;
+    const bool may_have_s3 =
+        config_.mounts.empty() || std::ranges::count(config_.mounts, "s3fs", &MountConfig::type) > 0;
+    unused_if(scans && !may_have_s3, {"scan_requests_per_minute"}, "without an S3 mount; add one");
+    unused_if(scans && cache.shared, {"scan_requests_per_minute"}, kShared);
     unused_if(cache.shared && near_cache, {"near_cache_bytes"}, kShared);
   }
 

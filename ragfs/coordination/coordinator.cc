@@ -73,6 +73,14 @@ bool Coordinator::make_current(Deadline deadline) {
   return is_covered;
 }
 
+bool Coordinator::needs_epoch_lease() const {
+  if (parts_->abandoned || is_current()) return false;
+  const std::shared_ptr<LogSession> session = parts_->follower.session();
+  return session != nullptr && session->epoch_lease_until_ns <= parts_->options.clock->monotonic_ns();
+}
+
+void Coordinator::keep_epoch_lease() { parts_->renewer.note_use(); }
+
 const LogView& Coordinator::view() const { return parts_->follower.view(); }
 
 Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,

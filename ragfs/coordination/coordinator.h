@@ -52,6 +52,10 @@ class Coordinator {
   // Like is_current(), but renews the leases and polls as necessary. If it returns false, the read must revalidate.
   bool make_current(Deadline deadline);
   const LogView& view() const;
+  // True if make_current() would have to wait for a read of the epoch record.
+  bool needs_epoch_lease() const;
+  // Keeps the epoch lease renewed for a minute, as a read does.
+  void keep_epoch_lease();
 
   // An announced mutation. If it is destroyed without commit(), it expires. It must not outlive its Coordinator.
   class Intent {

@@ -66,6 +66,8 @@ enum class Rule : uint8_t {
   kRevalidate,
   kVersionBeforeBytes,
   kRestampIsFill,
+  kScanStampBeforeList,
+  kConfirmationStamp,
   kRacyTimestamp,
   kInheritedListings,
   kInheritedDiscard,

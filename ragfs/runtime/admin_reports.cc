@@ -31,6 +31,7 @@ Json coordination_json(const CacheReport& report) {
                         {"gaps", status.gaps},
                         {"polls", status.polls},
                         {"record_reads", status.record_reads}};
+    if (!mount.scan_warning.empty()) json[mount.path]["scan_warning"] = mount.scan_warning;
   }
   return json;
 }

@@ -210,6 +210,8 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount, const Path&
   if (mount.config->type == "localfs" && !mount.config->watch) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
+  if (mount.config->watch) config.key_lister = std::dynamic_pointer_cast<KeyLister>(mount.backend);
+  config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   config.cached_walks = mount.config->cached_walks;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
   const bool repeats_hit = mount.config->watch && !config.use.shared;
@@ -357,6 +359,7 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
     CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
     if (mount.uses_cache) {
       own.coordination = cache.coordinator().status();
+      own.scan_warning = cache.scan_warning();
       own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared;
     }
     report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});

@@ -26,7 +26,7 @@ struct ComponentHealth {
   std::string name;  // the mount path, the provider's name, or the disk's directory
   std::string type;  // of the backend or provider; "disk"
   HealthState state = HealthState::ok;
-  // The next three are empty in the state `ok`. Only `detail` may name a host path or a server address.
+  // In the state `ok`, only `hint` may be set. Only `detail` may name a host path or a server address.
   std::string reason;
   std::string detail;        // the underlying error, if there is one
   std::string hint;          // what the operator should do

@@ -36,6 +36,7 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
   const bool is_cached = cached != cache.mounts.end() && cached->coordination;
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
+  if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
   const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
   const bool is_moved = failure && mount.storage == Storage::directory && failure->code == ErrorCode::stale_handle;

@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/encoding.h"
+#include "ragfs/cache/read_after_stat.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
@@ -163,6 +164,7 @@ HttpResponse read_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request) return error_reply(request.error());
   if (services.instance.is_control(request->path)) return read_control_file(services, call, *request);
+  const ReadAfterStat counts_once;
   auto file = read_tagged(services.fs(), call.context, request->path);
   if (!file) return error_reply(file.error());
   if (file->info.is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});

@@ -1724,6 +1724,7 @@ components:
             gaps: {type: integer, minimum: 0}
             polls: {type: integer, minimum: 0}
             record_reads: {type: integer, minimum: 0}
+            scan_warning: {type: string, description: Why the last scan was incomplete. Absent if it was complete.}
     CacheStats:
       type: object
       additionalProperties: false

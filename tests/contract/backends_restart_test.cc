@@ -103,6 +103,7 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
   std::unique_ptr<Instance> open() const {
     const auto config = parse_config(
         fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /, {}}}\n    cache:\n      state_dir: state\n"
+                    "      scan_requests_per_minute: 0\n"  // so that each file needs its own version check
                     "      embedded: {{disk: {{directories: [cache], admission: on_put, flush_ms: 10}}}}\n",
                     store_.mount),
         dir_.path() + "/t.yaml");
@@ -158,8 +159,8 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     };
     const uint64_t hits = read_all();
     const uint64_t verified = count(*next, "revalidated");
-    EXPECT_EQ(hits, verified);
-    EXPECT_EQ(count(*next, "file_miss"), kFiles + 1 - verified);
+    EXPECT_EQ(hits, 0U) << "each read waited for the backend";
+    EXPECT_EQ(count(*next, "file_miss"), kFiles + 1);
     EXPECT_EQ(read_all(), kFiles) << "all but the removed one";
     EXPECT_EQ(count(*next, "revalidated"), verified) << "each entry is revalidated only once";
     return verified;

@@ -60,7 +60,7 @@ class Replica:
         before = self.stats()
         self.check(expected)
         after = self.stats()
-        return after["hits"] - before["hits"] > after["counters"]["revalidated"] - before["counters"]["revalidated"]
+        return after["hits"] > before["hits"]
 
     def reports(self, mode: str, reason: str = "") -> bool:
         """Whether the statistics, /health, the metric and the log all show `mode`. `reason` is a regular expression."""

@@ -144,7 +144,7 @@ class Node:
     def hits(self) -> int:
         """The number of hits that needed no version check."""
         stats = self.call("cache_stats")
-        return stats["hits"] - stats["counters"]["revalidated"]
+        return stats["hits"]
 
     def is_hit(self, path: str, expected: bytes) -> bool:
         before = self.hits()

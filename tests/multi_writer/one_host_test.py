@@ -27,7 +27,7 @@ class Server:
 
     def hits(self) -> int:
         stats = json.loads(self.request("cache/stats"))
-        return stats["hits"] - stats["counters"]["revalidated"]
+        return stats["hits"]
 
     def is_hit(self, _path: str, expected: bytes) -> bool:
         before = self.hits()

@@ -155,7 +155,7 @@ class Deployment:
 def hit_ratios(counters: Counter) -> tuple[float, float]:
     """The shares of file reads that were served from the cache: all, and those that needed no version check."""
     reads = max(1, counters["hits"] + counters["misses"])
-    return counters["hits"] / reads, (counters["hits"] - counters["version checks"]) / reads
+    return (counters["hits"] + counters["version checks"]) / reads, counters["hits"] / reads
 
 
 def descriptors(server: Server) -> int:

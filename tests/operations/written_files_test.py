@@ -14,13 +14,13 @@ from roots import database_url, make_tree, ragfs, serving
 FILES = {f"d/{i}.md": f"written {i}".encode() for i in range(5)}
 
 
-def hits_and_misses(options: list, files: dict) -> tuple[int, int]:
-    """Reads `files` in a new server."""
+def reused_and_read(options: list, files: dict) -> tuple[int, int]:
+    """Reads `files` in a new server. Returns the number of reused entries, and the bytes read from the backend."""
     with serving(*options) as (_, request):
         for name, content in files.items():
             assert request(f"/api/v1/files?path=/{name}") == content.decode()
         counters = json.loads(request("/api/v1/cache/stats"))["counters"]
-        return counters["file_hit"], counters["file_miss"]
+        return counters["revalidated"], counters["bytes_from_backend"]
 
 
 @pytest.mark.parametrize("database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.integration),
@@ -33,7 +33,7 @@ def test_files_in_a_database_are_hits(database, request):
     options = ["--root", root, "--cache-dir", work / "cache"]
     ragfs(*options, "import", make_tree(work / "source", FILES), "/")
     ragfs(*options, "write", "/single.md", "single")
-    assert hits_and_misses(options, {**FILES, "single.md": b"single"}) == (6, 0)
+    assert reused_and_read(options, {**FILES, "single.md": b"single"}) == (6, 0)
 
 
 def test_local_files_are_read_once_more(tmp_path):
@@ -42,5 +42,5 @@ def test_local_files_are_read_once_more(tmp_path):
     options = ["--root", root, "--cache-dir", tmp_path / "cache"]
     ragfs(*options, "import", make_tree(tmp_path / "source", FILES), "/")
     time.sleep(max(0, max(os.stat(root / name).st_mtime for name in FILES) + 2.1 - time.time()))  # the rule's 2 s
-    assert hits_and_misses(options, FILES) == (0, 5)
-    assert hits_and_misses(options, FILES) == (5, 0)
+    assert reused_and_read(options, FILES) == (0, sum(map(len, FILES.values())))
+    assert reused_and_read(options, FILES) == (5, 0)

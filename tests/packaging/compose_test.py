@@ -98,7 +98,7 @@ def test_two_servers_share_the_bucket_and_require_credentials(tmp_path):
         def reads_from_cache(service: str, expected: bytes) -> bool:
             def hits() -> int:
                 stats = json.loads(example.request(service, "cache/stats"))
-                return stats["hits"] - stats["counters"]["revalidated"]
+                return stats["hits"]
 
             before = hits()
             assert example.request(service, "files?path=/note.md") == expected

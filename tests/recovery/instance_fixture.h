@@ -14,6 +14,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/cache/cache_counters.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
 #include "tests/recovery/child.h"
@@ -68,6 +69,16 @@ class InstanceFixture : public ::testing::Test {
     const uint64_t before = instance.cache_report().hits;
     (void)read(instance, path);
     return instance.cache_report().hits > before;
+  }
+  // Hits, and entries that were served after a version check.
+  static uint64_t reused_entries(Instance& instance) {
+    const CacheReport report = instance.cache_report();
+    return report.hits + report.counters.at(static_cast<size_t>(CacheCounter::revalidated)).second;
+  }
+  static bool reuses_entry(Instance& instance, std::string_view path) {
+    const uint64_t before = reused_entries(instance);
+    (void)read(instance, path);
+    return reused_entries(instance) > before;
   }
   // Waits until a read of `path` is a hit.
   static bool hits_eventually(Instance& instance, std::string_view path) {

@@ -62,7 +62,8 @@ class Restarts : public InstanceFixture {
   }
   // The same, but the first read must also reuse an entry of an earlier run.
   int run_warm_reader() {
-    return run(with_cache(), [&](Instance& instance) { return hits(instance, "/h") && matches_backend(instance); });
+    return run(with_cache(),
+               [&](Instance& instance) { return reuses_entry(instance, "/h") && matches_backend(instance); });
   }
   int run_writer(const Config& config) {
     return run(config, [&](Instance& instance) { return write(instance, "/f", "new").empty(); });
@@ -89,7 +90,7 @@ class RedisRestarts : public Restarts {
   }
 };
 
-TEST_P(RestartsOf, HitRateSurvivesACleanShutdown) {
+TEST_P(RestartsOf, EntriesSurviveACleanShutdown) {
   constexpr int kFiles = 200;
   for (int i = 0; i < kFiles; ++i) put(fmt::format("n{}", i), fmt::format("content {}", i));
   const auto read_all = [&](Instance& instance) {
@@ -100,7 +101,7 @@ TEST_P(RestartsOf, HitRateSurvivesACleanShutdown) {
   };
   EXPECT_EQ(run(with_cache(), read_all), 0);
   const auto is_warm = [&](Instance& instance) {
-    return read_all(instance) && instance.cache_report().hits >= kFiles * 99 / 100;
+    return read_all(instance) && reused_entries(instance) >= kFiles * 99 / 100;
   };
   EXPECT_EQ(run(with_cache(), is_warm), 0);
   EXPECT_EQ(run(with_cache(), is_warm), 0) << "second restart";
@@ -228,7 +229,7 @@ TEST_F(RedisRestarts, ShortLivedProcessLeavesTheCacheInUse) {
   command.resume();
   EXPECT_EQ(command.wait(), 0);
   EXPECT_EQ(read(*server, "/f"), "new");
-  EXPECT_TRUE(hits(*server, "/h"));
+  EXPECT_TRUE(reuses_entry(*server, "/h"));
 }
 
 using Step = std::tuple<Engine, const char*>;

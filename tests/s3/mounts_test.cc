@@ -126,8 +126,10 @@ TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
   constexpr size_t kFiles = 1'500;
   constexpr uint64_t kPages = 2;
   constexpr uint64_t kMaxRequests = 2 * kPages + 4;  // excluding reads of changed files
-  const std::string cache = "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
-                            (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
+  const std::string cache =
+      "      scan_requests_per_minute: 0\n"
+      "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
+      (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
   std::filesystem::create_directories(dir_ / "cache");
   start(mount("/s3", config.prefix), cache);
   std::vector<std::string> paths;
@@ -247,7 +249,7 @@ TEST_F(S3Mounts, ClientsOfNestedPrefixesSeeEachOthersWrites) {
 TEST_F(S3Mounts, RestartReusesOnlyUnchangedEntries) {
   const redis_test::RedisServer redis;
   const std::string cache = "      provider: redis\n      operation_timeout_ms: 10000\n      redis: {endpoints: ['" +
-                            redis.endpoint() + "']}\n";
+                            redis.endpoint() + "']}\n      scan_requests_per_minute: 0\n";
   open();
   constexpr int kFiles = 20;
   const auto name = [](int i) { return "/f" + std::to_string(i) + ".md"; };

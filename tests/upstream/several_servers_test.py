@@ -125,7 +125,7 @@ def caching_processes(server: Server, mode: str) -> set[int]:
     output = run([BUILD / "ragfs", "--config", server.folder / "ov.conf", "--json", "cache", "stats"])
     return {stats["process"]["pid"] for stats in map(json.loads, output.splitlines())
             if stats["coordination"]["/local"]["mode"] == mode
-            and stats["hits"] - stats["counters"]["revalidated"] >= 10}
+            and stats["hits"] >= 10}
 
 
 def stop(server: Server) -> None:

@@ -11,8 +11,8 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kTraitCount> kTraitNames{"remote",     "near",      "expires", "negative_cache",
-                                                                "revalidate", "two_nodes", "restarts"};
+constexpr std::array<std::string_view, kTraitCount> kTraitNames{"remote",     "near",      "expires",  "negative_cache",
+                                                                "revalidate", "two_nodes", "restarts", "scans"};
 constexpr std::array<std::string_view, kStepKindCount> kStepNames{"operation",
                                                                   "wait",
                                                                   "drain",
@@ -210,7 +210,7 @@ Result<void> Script::validate() const {
       return contains_step(run.before) || std::ranges::any_of(run.threads, contains_step);
     });
   };
-  if (has_step(StepKind::external_edit) && !has(Trait::expires) && !has(Trait::revalidate)) {
+  if (has_step(StepKind::external_edit) && !has(Trait::expires) && !revalidates()) {
     return invalid("external_edit requires the trait expires or revalidate");
   }
   if (has(Trait::near) && !has(Trait::remote)) return invalid("the trait near requires remote");

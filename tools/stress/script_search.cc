@@ -168,7 +168,7 @@ class ScriptGenerator {
     if (script.has(Trait::restarts))
       kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::provider_down, StepKind::provider_up});
     if (script.has(Trait::two_nodes)) kinds.push_back(StepKind::trim_log);
-    if (script.has(Trait::expires) || script.has(Trait::revalidate)) {
+    if (script.has(Trait::expires) || script.revalidates()) {
       kinds.insert(kinds.end(), {StepKind::wait, StepKind::external_edit, StepKind::external_edit});
     }
     step.kind = kinds[random_.below(kinds.size())];

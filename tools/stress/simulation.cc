@@ -18,6 +18,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tools/stress/emulated_key_lister.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/setting.h"
 #include "tools/stress/shared_log.h"
@@ -27,6 +28,7 @@ namespace ragfs::stress {
 namespace {
 
 constexpr int64_t kMaxSuspendNs = 20'000 * kNsPerMs;  // ends a suspension that blocks all other threads
+constexpr size_t kScanPageKeys = 3;                   // so that directories span pages
 constexpr int64_t kMaxWaitMs = 60'000;
 constexpr int64_t kDrainTimeoutMs = 10'000;
 
@@ -87,13 +89,13 @@ CoherenceConfig domain_config(const Script& script) {
   config.sweep_interval_ms = 0;
   config.retry_first_ms = 10;
   config.hot_keys = false;
-  config.verify_inherited = script.has(Trait::revalidate) || script.has(Trait::restarts);
+  config.verify_inherited = script.revalidates() || script.has(Trait::restarts);
   return config;
 }
 
 CachedMountConfig mount_config(const Script& script) {
   CachedMountConfig config;
-  if (script.has(Trait::revalidate)) config.revalidate_ms = kScriptAgeMs;
+  if (script.revalidates()) config.revalidate_ms = kScriptAgeMs;
   if (script.has(Trait::negative_cache)) {
     config.policy.negative_ttl_ms = kScriptAgeMs;
     config.policy.negative_names = {".abstract.md", ".overview.md", "d0", "d1", "hot"};
@@ -175,6 +177,7 @@ Result<void> Simulation::create_backend_and_provider() {
   if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
   BackendFaults faults;
   faults.manual_delay = true;
+  faults.recursive_listing = script_.has(Trait::scans);
   faults.late_apply_bound_ms = kScriptAgeMs;
   backend_ = std::make_shared<WatchedFileSystem>(files, oracle_, faults, 1);
   backend_->observe_all();
@@ -315,6 +318,10 @@ Node Simulation::start_node(const ScriptRun& run) {
   CachedMountConfig mount = mount_config(script_);
   mount.enabled = run.start_mode != StartMode::cache_off;
   if (log_) mount.use.make_coordinator = std::bind_front(&SharedLog::join, log_);
+  if (script_.has(Trait::scans)) {
+    mount.key_lister = std::make_shared<EmulatedKeyLister>(backend_, kScanPageKeys);
+    mount.scan_requests_per_minute = 60;
+  }
   Node node;
   node.domain = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), near);
   node.cached = std::make_shared<CachedFileSystem>(backend_, node.domain, mount);

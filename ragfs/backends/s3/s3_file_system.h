@@ -25,6 +25,7 @@
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/coordination/epoch_store.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/key_lister.h"
 #include "ragfs/fs/walk.h"
 #include "ragfs/locks/path_lock_table.h"
 
@@ -32,7 +33,7 @@ namespace ragfs::s3 {
 
 class KeyTree;
 
-class S3FileSystem final : public FileSystem, public EpochStore {
+class S3FileSystem final : public FileSystem, public EpochStore, public KeyLister {
  public:
   // Does not contact the store. Errors: config (invalid settings, or no credentials found).
   static Result<std::unique_ptr<S3FileSystem>> open(const S3Config& config);
@@ -91,6 +92,9 @@ class S3FileSystem final : public FileSystem, public EpochStore {
   bool has_epoch_record() const override { return true; }
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+
+  Result<std::string> key_of(PathView path) const override;
+  Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override;
 
  private:
   // Whether a path is an object, a directory, both or neither.

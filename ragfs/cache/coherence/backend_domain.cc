@@ -4,6 +4,12 @@
 
 namespace ragfs {
 
+bool CachePath::renew_leases(Deadline deadline) const {
+  if (is_shared()) return false;
+  if (backend->coordinator->needs_epoch_lease()) waited_for_backend = true;
+  return backend->coordinator->make_current(deadline);
+}
+
 Freshness CachePath::check_subtrees(Stamp stamp) const {
   if (!view().subtrees_changed_since(stamp) || !rule_enabled(Rule::kSubtreeCheck)) return Freshness::valid;
   Freshness worst = Freshness::valid;

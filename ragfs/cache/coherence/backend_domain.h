@@ -24,6 +24,9 @@
 
 namespace ragfs {
 
+class Confirmations;
+class Scanner;
+
 // How a mount uses its backend identity.
 struct IdentityUse {
   bool shared = false;         // other programs write it too, so every hit is revalidated
@@ -64,18 +67,23 @@ struct BackendDomain {
 // A path of one call. Its text must outlive this object. All methods need the identity to be attached.
 class CachePath {
  public:
-  CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
+  CachePath(const BackendDomain& backend_in, PathView path_in, Confirmations* confirmations_in = nullptr,
+            Scanner* scanner_in = nullptr)
+      : backend(&backend_in), path(path_in), confirmations(confirmations_in), scanner(scanner_in) {}
 
   // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
   // Otherwise only the backend can. is_current() never blocks. make_current() may renew leases and poll the log. It
   // does so at most once per CachePath, because a lease also covers all earlier moments.
   bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
   bool make_current(Deadline deadline) const {
-    if (!made_current_) made_current_ = !is_shared() && backend->coordinator->make_current(deadline);
+    if (!made_current_) made_current_ = is_current() || renew_leases(deadline);
     return *made_current_;
   }
   // Takes the result of make_current() from another path of the same call and identity.
-  void make_current_like(const CachePath& other) const { made_current_ = other.made_current_; }
+  void make_current_like(const CachePath& other) const {
+    made_current_ = other.made_current_;
+    waited_for_backend = other.waited_for_backend;
+  }
   const LogView& view() const { return backend->coordinator->view(); }
 
   // What the view knows about content with this stamp, according to different records:
@@ -93,9 +101,14 @@ class CachePath {
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
   const BackendDomain* backend;
-  PathView path;  // relative to the identity's root
+  PathView path;                 // relative to the identity's root
+  Confirmations* confirmations;  // of the mount; nullptr outside a mount
+  Scanner* scanner;              // of the mount; nullptr unless it scans
+  // The call has waited for a version check, a listing or the epoch record. It then counts as a miss.
+  mutable bool waited_for_backend = false;
 
  private:
+  bool renew_leases(Deadline deadline) const;
   bool is_shared() const {
     return backend->shared.load(std::memory_order_relaxed) && rule_enabled(Rule::kSharedVerifies);
   }

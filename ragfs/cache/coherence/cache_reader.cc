@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/scan/scanner.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -36,6 +37,26 @@ inline Freshness check_subtrees_once(const CachePath& at, Stamp stamp, const Byt
   return above;
 }
 
+// Between PeekedHeader and EnvelopeInfo.
+void copy_stamp_and_age(const auto& from, auto& to) {
+  to.epoch = from.epoch;
+  to.stamp = from.stamp;
+  to.filled_at_ns = from.filled_at_ns;
+}
+
+inline bool may_need_confirmation(const CachePath& at, Validity validity, int64_t filled_at_ns) {
+  return at.confirmations != nullptr && !at.confirmations->empty() &&
+         (validity != Validity::valid || at.confirmations->is_due(filled_at_ns));
+}
+
+// True if the entry needs revalidation for a reason that the entries around it probably share: its age, its epoch or
+// the floor. A mark for its own path or a collision of records is no such reason.
+bool calls_for_scan(const CachePath& at, Validity validity, const EnvelopeInfo& entry) {
+  if (validity == Validity::valid) return at.confirmations->is_due(entry.filled_at_ns);
+  return validity == Validity::unconfirmed &&
+         CachePath(*at.backend, PathView()).check_subtrees(stamp_of(entry)) == Freshness::revalidate;
+}
+
 }  // namespace
 
 CacheReader::CacheReader(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
@@ -54,6 +75,29 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
   const Stamp stamp = stamp_of(header);
   const Freshness above = check_subtrees_once(at, stamp, object);
   return validate_entry(header, at.view().check(id, stamp), above, clock_);
+}
+
+Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
+  // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
+  const bool may_confirm = validity == Validity::valid || (validity == Validity::unconfirmed && verify_inherited_) ||
+                           (validity == Validity::stale_path && entry.info.kind == ObjectKind::listing);
+  const std::optional<ReadStart> start = may_confirm ? at.confirmations->find_for(at, entry) : std::nullopt;
+  if (!start) return validity;
+  const Validity confirmed =
+      validate_entry(entry.info, at.check_own(entry.info.kind, start->stamp), at.check_subtrees(start->stamp), clock_);
+  if (confirmed != Validity::valid && rule_enabled(Rule::kConfirmationStamp)) return confirmed;
+  entry.info.epoch = start->stamp.epoch;
+  entry.info.stamp = start->stamp.position;
+  entry.info.filled_at_ns = start->time_ns;
+  return Validity::valid;
+}
+
+[[gnu::noinline]] bool CacheReader::try_confirm(const CachePath& at, Validity validity, const Bytes& object,
+                                                PeekedHeader& header) const {
+  std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), false);
+  if (!entry || apply_confirmation(at, validity, *entry) != Validity::valid) return false;
+  copy_stamp_and_age(entry->info, header);
+  return true;
 }
 
 bool CacheReader::should_verify_checksum(Tier tier) const {
@@ -82,7 +126,11 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   RAGFS_PAUSE_POINT("lookup.after_get");
   if (!peek_header(object.view(), kind, at.backend->identity_hash, at.path.text(), header)) return false;
   if (header.expires_at_ns != 0) return false;
-  if (validate(at, object_id_of(key_hash, kind), object, header) != Validity::valid) return false;
+  const Validity validity = validate(at, object_id_of(key_hash, kind), object, header);
+  const bool is_valid = may_need_confirmation(at, validity, header.filled_at_ns)
+                            ? try_confirm(at, validity, object, header)
+                            : validity == Validity::valid;
+  if (!is_valid) return false;
   const Tier tier = near_ ? Tier::near : Tier::provider;
   if (should_verify_checksum(tier) && !decode_envelope(object.view(), true)) {
     drop_damaged(tiers_.key(at, kind), tier, Deadline::in_ms(0));
@@ -108,8 +156,9 @@ std::optional<CacheHit> CacheReader::try_lookup(const CachePath& at, ObjectKind 
   Bytes object;
   PeekedHeader header;
   if (!try_find(at, kind, object, header)) return std::nullopt;
-  const std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), false);
+  std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), false);
   if (!decoded) return std::nullopt;
+  copy_stamp_and_age(header, decoded->info);
   return CacheHit{std::move(object), *decoded};
 }
 
@@ -127,16 +176,24 @@ CacheReader::Query CacheReader::make_query(const CachePath& at, ObjectKind kind,
 LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetched) {
   if (!fetched || !fetched->has_value()) return {};
   Bytes object = std::move(**fetched);
-  const std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), should_verify_checksum(tier));
+  std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), should_verify_checksum(tier));
   if (!decoded || decoded->info.kind != query.kind || decoded->info.identity_hash != query.at.backend->identity_hash ||
       decoded->info.path != query.at.path.text()) {
     drop_damaged(query.key, tier, query.deadline);
     return {};
   }
   const Freshness without_view = rule_enabled(Rule::kNoHitWithoutLog) ? Freshness::revalidate : Freshness::valid;
-  const Validity validity = query.is_current
-                                ? validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info)
-                                : validate_entry(decoded->info, without_view, without_view, clock_);
+  Validity validity = query.is_current
+                          ? validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info)
+                          : validate_entry(decoded->info, without_view, without_view, clock_);
+  if (query.is_current && may_need_confirmation(query.at, validity, decoded->info.filled_at_ns)) {
+    validity = apply_confirmation(query.at, validity, *decoded);
+  }
+  const bool scan_may_help =
+      query.at.scanner != nullptr && query.is_current && (verify_inherited_ || validity == Validity::valid);
+  if (scan_may_help && calls_for_scan(query.at, validity, decoded->info)) {
+    query.at.scanner->report(query.at.path, query.kind, Scanner::Event::unconfirmed);
+  }
   if (validity == Validity::valid) return {.hit = CacheHit{std::move(object), *decoded}};
   counters_.add(rejection_counter(validity));
   if (tier == Tier::near) near_->count(NearCounter::stale);
@@ -164,6 +221,10 @@ LookupResult CacheReader::accept_from_provider(const Query& query, GetResult fet
   LookupResult result = evaluate(query, Tier::provider, std::move(fetched));
   result.copied_to_near = result.hit && near_ != nullptr && query.near_copy != NearCopy::no;
   if (result.copied_to_near) copy_to_near(query, *result.hit);
+  // Another process may have stored the entry.
+  if (result.hit && query.at.scanner != nullptr && !tiers_.provider().capabilities().zero_copy) {
+    query.at.scanner->report(query.at.path, query.kind, Scanner::Event::stored);
+  }
   return result;
 }
 

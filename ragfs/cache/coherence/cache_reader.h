@@ -78,6 +78,12 @@ class CacheReader {
   template <typename Header>
   Validity validate(const CachePath& at, ObjectId id, const Bytes& object, const Header& header) const;
 
+  // For an entry that is due or has this `validity`: if its version has been confirmed since, gives `entry` the stamp
+  // and the age of that confirmation. Returns the new validity. The stored envelope is unchanged.
+  Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const;
+  // The same for try_find(); true if the entry is valid.
+  bool try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;
+
   // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
   bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header);
 

@@ -52,6 +52,7 @@ class CoherenceDomain {
   CacheReader& reader() { return reader_; }
   CacheWriter& writer() { return writer_; }
   PathHints& path_hints() { return path_hints_; }
+  std::atomic<int>& active_scanners() { return active_scanners_; }
   ReadExecutor& read_executor() { return read_executor_; }
   // nullptr unless prefetching or warm-up on start is enabled.
   PrefetchExecutor* prefetch_executor() { return prefetch_executor_.get(); }
@@ -75,6 +76,7 @@ class CoherenceDomain {
   PathHints path_hints_;
   ReadExecutor read_executor_;
   std::unique_ptr<PrefetchExecutor> prefetch_executor_;
+  std::atomic<int> active_scanners_{0};
   std::atomic<bool> in_child_{false};
   const ForkGuard fork_guard_;
 };

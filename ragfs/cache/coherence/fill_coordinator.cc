@@ -8,14 +8,12 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/listing_version.h"
+#include "ragfs/cache/scan/scanner.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 namespace {
-
-// A file that was read this soon after a change may have changed again within one tick of its timestamps. An equal
-// version then proves nothing (the "racy git" problem).
-constexpr int64_t kRacyNs = 2'000'000'000;
 
 bool has_aliased_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
@@ -272,17 +270,24 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
   if (mount.root_moved()) return false;
   bool same = listed && listed->version_hash == hash64(info.version);
   if (!listed) {
+    target.at.waited_for_backend = true;
     const FlaggedResult<std::string> version = mount.backend().version(ctx, target.path);
     same = version && !flags_of(version).aliased && *version == info.version;
   }
   RAGFS_PAUSE_POINT("revalidate.version_read");
-  const bool racy = info.filled_at_ns - info.mtime_ns < kRacyNs && rule_enabled(Rule::kRacyTimestamp);
-  if (!same || (racy && !mount.backend().proves_content(info.version, entry.envelope.payload))) {
+  if (!same || (is_racy(info) && !mount.backend().proves_content(info.version, entry.envelope.payload))) {
     counters_.add(CacheCounter::revalidate_failed);
     return false;
   }
   counters_.add(CacheCounter::revalidated);
   if (fill.stamp.epoch == 0) return true;  // the next read would have to revalidate the new entry too
+  // A put would write the file to the cache disk again. In a shared provider, it also saves other nodes the check.
+  const ProviderCapabilities& provider = tiers_.provider().capabilities();
+  if (provider.by_hash && provider.outlives_process &&
+      target.at.confirmations->add(target.at, ObjectKind::file, hash64(info.version), fill) !=
+          Confirmations::Added::no_space) {
+    return true;
+  }
   store(target.at, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
   return true;
@@ -295,7 +300,10 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
-  store(target.at, ObjectKind::listing, fill, FileMeta{}, packed,
+  FileMeta meta;
+  if (mount.backend().traits().recursive_listing && fill.stamp.epoch != 0)
+    meta.version = ListingVersion(entries).text();
+  store(target.at, ObjectKind::listing, fill, meta, packed,
         {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
 }
 
@@ -306,6 +314,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
     return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   }
+  if (at.scanner != nullptr) at.scanner->report(at.path, kind, Scanner::Event::stored);
   RAGFS_PAUSE_POINT("fill.before_put");
   const std::string header = encode_envelope(describe_entry(at, kind, meta, fill, clock_), payload);
   options.ttl_ms = clock_.ttl_ms();

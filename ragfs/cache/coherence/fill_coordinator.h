@@ -25,6 +25,7 @@
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
 #include "ragfs/cache/coherence/coherence_config.h"
+#include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/coherence/single_flight.h"
 #include "ragfs/cache/negative_cache.h"
@@ -39,13 +40,6 @@ using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
 
 // Removes RAGFS's own lock files, so that locking does not invalidate listings, and sorts the entries.
 void normalize_listing(std::vector<FileInfo>& entries);
-
-// The moment before a backend read. The result includes every commit up to `stamp`, and its age counts from `time_ns`
-// (DomainClock::now_ns()), however slow the backend is.
-struct ReadStart {
-  Stamp stamp;
-  int64_t time_ns = 0;
-};
 
 // The version of a file according to a valid listing of its parent.
 struct ListedVersion {
@@ -82,7 +76,7 @@ class FillCoordinator {
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
   Result<Bytes> read_caching_absence(const Context& ctx, const MountState& mount, const MountPath& target,
                                      int64_t ttl_ms, const std::function<Result<Bytes>()>& read_backend);
-  // True if the backend still has the version of `entry`, which is then stored again as a current entry.
+  // True if the backend still has the version of `entry`, which is then confirmed or stored again.
   // `listed`, if present, saves the backend call. The entry then takes the stamp and the age of that listing.
   bool revalidate(const Context& ctx, MountState& mount, const MountPath& target, const CacheHit& entry,
                   const std::optional<ListedVersion>& listed);

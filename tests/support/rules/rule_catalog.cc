@@ -72,6 +72,8 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
      "A file's version is read before its data or together with it."},
     {Rule::kRestampIsFill, "restamp_is_fill",
      "Revalidation is a fill: it takes its stamp before it reads the version."},
+    {Rule::kScanStampBeforeList, "scan_stamp_before_list", "A scan takes its stamp before it requests a page."},
+    {Rule::kConfirmationStamp, "confirmation_stamp", "The stamp of a confirmation is validated like that of an entry."},
     {Rule::kRacyTimestamp, "racy_timestamp",
      "An equal version is not trusted if the file was modified less than 2 s before the fill."},
     {Rule::kInheritedListings, "inherited_listings",

@@ -1,0 +1,144 @@
+// A hash table with linear probing. A slot's checksum covers its other words, the version and the epoch. One comparison
+// therefore rejects another version, another epoch, and a slot that is being overwritten, so readers need no lock.
+// A table that has been replaced stays mapped for late readers. Its memory is released, and they find empty slots.
+#include "ragfs/cache/coherence/confirmations.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+
+#include "ragfs/base/hash.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kRacyNs = 2'000'000'000;
+constexpr size_t kMaxSlotProbes = 32;
+constexpr uint64_t kSlotUsedFlag = 1;
+constexpr uint64_t kContentProof = 0x100;  // in place of an ObjectKind: proves_content() holds for a racy entry
+
+// Not 0, and without kSlotUsedFlag.
+uint64_t confirmation_id(const CachePath& at, uint64_t kind) {
+  return (mix64(at.absence_id() + kind) | 2) & ~kSlotUsedFlag;
+}
+
+size_t probe_index(uint64_t id, size_t probe, size_t slots) { return ((id >> 2) + probe) & (slots - 1); }
+
+uint64_t slot_checksum(uint64_t id, uint64_t version_hash, const ReadStart& start) {
+  uint64_t checksum = id;
+  for (const uint64_t word :
+       {version_hash, start.stamp.epoch, start.stamp.position, static_cast<uint64_t>(start.time_ns)}) {
+    checksum = mix64(checksum ^ word);
+  }
+  return checksum;
+}
+
+}  // namespace
+
+bool is_racy(const EnvelopeInfo& entry) {
+  return entry.kind == ObjectKind::file && entry.filled_at_ns - entry.mtime_ns < kRacyNs &&
+         rule_enabled(Rule::kRacyTimestamp);
+}
+
+struct Confirmations::Slot {
+  std::atomic<uint64_t> flagged_id;  // 0 = empty
+  std::atomic<uint64_t> checksum;
+  std::atomic<uint64_t> position;
+  std::atomic<int64_t> time_ns;
+
+  uint64_t id() const { return flagged_id & ~kSlotUsedFlag; }
+};
+
+Confirmations::Confirmations(const FileSystem& backend, const DomainClock& clock, int64_t max_age_ns, size_t max_slots)
+    : backend_(backend), clock_(clock), max_age_ns_(max_age_ns), max_slots_(std::min(max_slots, kMaxSlots)) {}
+
+Confirmations::~Confirmations() {
+  for (size_t i = 0; i < table_count_; ++i) ::munmap(tables_[i], (kMinSlots << i) * sizeof(Slot));
+}
+
+std::span<Confirmations::Slot> Confirmations::current_table() const {
+  const size_t count = table_count_;
+  return count == 0 ? std::span<Slot>() : std::span<Slot>(tables_[count - 1], kMinSlots << (count - 1));
+}
+
+std::optional<ReadStart> Confirmations::find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const {
+  return find_id(confirmation_id(at, static_cast<uint64_t>(kind)), version_hash, at.view().now().epoch);
+}
+
+std::optional<ReadStart> Confirmations::find_for(const CachePath& at, const DecodedEnvelope& entry) {
+  const EnvelopeInfo& info = entry.info;
+  if (info.version.empty()) return std::nullopt;
+  const std::optional<ReadStart> start = find(at, info.kind, hash64(info.version));
+  if (!start || !is_racy(info)) return start;
+  const uint64_t proof = confirmation_id(at, kContentProof);
+  const uint64_t entry_hash = hash64(info.version, static_cast<uint64_t>(info.filled_at_ns));
+  if (find_id(proof, entry_hash, start->stamp.epoch)) return start;
+  if (!backend_.proves_content(info.version, entry.payload)) return std::nullopt;
+  add_id(proof, entry_hash, *start);
+  return start;
+}
+
+std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_hash, uint64_t epoch) const {
+  const std::span<Slot> table = current_table();
+  for (size_t probe = 0; probe < kMaxSlotProbes && !table.empty(); ++probe) {
+    Slot& slot = table[probe_index(id, probe, table.size())];
+    if (slot.id() == 0) break;
+    if (slot.id() != id) continue;
+    const ReadStart start{{epoch, slot.position}, slot.time_ns};
+    if (slot.checksum != slot_checksum(id, version_hash, start) || is_due(start.time_ns)) break;
+    if ((slot.flagged_id & kSlotUsedFlag) == 0) slot.flagged_id |= kSlotUsedFlag;
+    return start;
+  }
+  return std::nullopt;
+}
+
+Confirmations::Added Confirmations::add(const CachePath& at, ObjectKind kind, uint64_t version_hash,
+                                        const ReadStart& start) {
+  return add_id(confirmation_id(at, static_cast<uint64_t>(kind)), version_hash, start);
+}
+
+Confirmations::Added Confirmations::add_id(uint64_t id, uint64_t version_hash, const ReadStart& start) {
+  const MutexLock lock(mutex_);
+  Slot* slot = slot_for(current_table(), id);
+  while (slot == nullptr && grow()) slot = slot_for(current_table(), id);
+  if (slot == nullptr) return Added::no_space;
+  slot->checksum = slot_checksum(id, version_hash, start);
+  slot->position = start.stamp.position;
+  slot->time_ns = start.time_ns;
+  return slot->flagged_id.exchange(id) == (id | kSlotUsedFlag) ? Added::used : Added::unused;
+}
+
+Confirmations::Slot* Confirmations::slot_for(std::span<Slot> table, uint64_t id) const {
+  Slot* expired = nullptr;
+  for (size_t probe = 0; probe < kMaxSlotProbes && !table.empty(); ++probe) {
+    Slot& slot = table[probe_index(id, probe, table.size())];
+    if (slot.id() == id) return &slot;
+    if (slot.id() == 0) return expired != nullptr ? expired : &slot;
+    if (expired == nullptr && is_due(slot.time_ns)) expired = &slot;
+  }
+  return expired;
+}
+
+bool Confirmations::grow() {
+  const std::span<Slot> old = current_table();
+  if (old.size() >= max_slots_) return false;
+  const size_t slots = kMinSlots << table_count_;
+  void* const memory =
+      ::mmap(nullptr, slots * sizeof(Slot), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (memory == MAP_FAILED) return false;
+  const std::span<Slot> table(static_cast<Slot*>(memory), slots);
+  for (const Slot& from : old) {
+    Slot* const to = from.id() == 0 || is_due(from.time_ns) ? nullptr : slot_for(table, from.id());
+    if (to == nullptr) continue;
+    to->flagged_id = from.flagged_id.load();
+    to->checksum = from.checksum.load();
+    to->position = from.position.load();
+    to->time_ns = from.time_ns.load();
+  }
+  tables_[table_count_] = table.data();
+  ++table_count_;
+  if (!old.empty()) ::madvise(old.data(), old.size_bytes(), MADV_DONTNEED);
+  return true;
+}
+
+}  // namespace ragfs

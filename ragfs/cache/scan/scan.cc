@@ -1,0 +1,121 @@
+#include "ragfs/cache/scan/scan.h"
+
+#include <algorithm>
+
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs {
+
+std::optional<ReadStart> Scan::begin_request(size_t max_requests) {
+  if (requests_ >= max_requests || ctx_.should_stop() || !mount_.uses_cache()) return std::nullopt;
+  const MountPath root(mount_, PathView());
+  const ReadStart start{root.at.make_current(ctx_.deadline) ? root.at.view().now() : Stamp(), clock_.now_ns()};
+  if (start.stamp.epoch == 0) {
+    error_ = fail(ErrorCode::unavailable, "the invalidation log is unavailable").error();
+    return std::nullopt;
+  }
+  count_requests(1);
+  return start;
+}
+
+void Scan::count_requests(size_t count) {
+  requests_ += count;
+  mount_.counters().add(CacheCounter::scan_requests, count);
+}
+
+void Scan::record_listings(const PageConfirmer::Outcome& outcome) {
+  for (const auto& [directory, was_used] : outcome.listings) plan_.cover_listing(directory, was_used, clock_.now_ns());
+}
+
+std::optional<Scan::PageEnd> Scan::cover_page(const std::string& after, bool explores, size_t max_requests) {
+  const std::optional<ReadStart> start = begin_request(max_requests);
+  if (!start) return std::nullopt;
+  const Result<KeyPage> page = lister_.list_keys(ctx_, after);
+  RAGFS_PAUSE_POINT("scan.after_backend_list");
+  if (!page) {
+    if (!ctx_.should_stop()) error_ = page.error();
+    return std::nullopt;
+  }
+  probes_subdirectories_ = page->may_omit_keys;
+  const PageConfirmer::Outcome outcome = confirmer_.add_page(after, *page, *start);
+  record_listings(outcome);
+  const auto* const range = plan_.cover_page(after, *page, outcome.uses, explores, clock_.now_ns());
+  if (range == nullptr || !range->second.is_cached) ++speculative_requests_;
+  if (page->next_after.empty()) return PageEnd{std::string(ScanPlan::kAboveAllKeys)};
+  return PageEnd{page->next_after, range != nullptr && range->first == page->next_after};
+}
+
+// Pages are listed in key order, so that they do not overlap and can complete each other's directories. A range that is
+// not among the most used gets a request only if enough remain for those that are.
+void Scan::cover_ranges(size_t max_requests) {
+  while (requests_ < max_requests && plan_.next_pending("") != nullptr) {
+    const size_t available = max_requests - requests_;
+    // Some requests are left for ranges that have outgrown their page.
+    const std::vector<std::string> preferred = plan_.most_used_ranges(available - available / 8);
+    PageEnd end;
+    for (std::string passed; const auto* const next = plan_.next_pending(passed);) {
+      const auto& [last, range] = *next;
+      const auto ahead = std::ranges::lower_bound(preferred, last);
+      const size_t reserved = static_cast<size_t>(preferred.end() - ahead);
+      const bool has_spare = requests_ + reserved + reserved / 7 < max_requests;
+      if (!has_spare && (reserved == 0 || *ahead != last)) {
+        passed = last;
+        continue;
+      }
+      const bool continues = end.is_dense && has_spare && range.scan == 0;  // the key is probably in the next page
+      const std::string after = continues ? end.key : std::max(end.key, range.after);
+      std::optional<PageEnd> covered = cover_page(after, /*explores=*/false, max_requests);
+      if (!covered) return;
+      end = *std::move(covered);
+      passed = end.key;
+    }
+  }
+}
+
+void Scan::cover_listings(size_t max_requests) {
+  for (const auto& [directory, expected_requests] : plan_.pending_listings()) {
+    if (requests_ + expected_requests > max_requests) continue;
+    const size_t available = max_requests - requests_;
+    const std::optional<ReadStart> start = begin_request(max_requests);
+    if (!start) return;
+    Context bounded = ctx_;
+    bounded.max_listing_entries = static_cast<uint32_t>(available * kKeysPerPage - 1);
+    const FlaggedResult<std::vector<FileInfo>> entries = mount_.backend().read_dir(bounded, directory);
+    RAGFS_PAUSE_POINT("scan.after_backend_list");
+    if (entries) {
+      const auto probes = probes_subdirectories_ ? std::ranges::count_if(*entries, &FileInfo::is_dir) : 0;
+      const size_t further_requests = entries->size() / kKeysPerPage + static_cast<size_t>(probes);
+      count_requests(further_requests);
+      plan_.set_listing_requests(directory, 1 + further_requests);
+      record_listings(confirmer_.add_listing(directory, *entries, *start));
+    } else if (const ErrorCode code = entries.error().code; code == ErrorCode::too_large) {
+      count_requests(available - 1);
+      plan_.set_listing_requests(directory, 2 * available);
+    } else if (is_absence(code) || code == ErrorCode::permission_denied) {
+      plan_.remove_listing(directory);
+    } else {
+      if (!ctx_.should_stop()) error_ = entries.error();
+      return;
+    }
+  }
+}
+
+void Scan::explore(PathView path, size_t max_requests) {
+  const auto cover = [&](const std::string& key, std::string_view last) {
+    for (std::string after = key_before(key); (after = plan_.skip_covered(after)) < last;) {
+      if (!cover_page(after, /*explores=*/true, max_requests)) return false;
+    }
+    return true;
+  };
+  const Result<std::string> key = lister_.key_of(path);
+  if (!key || plan_.skip_covered(*key) != *key) return;
+  // One page from the start covers a small tree, with all its listings.
+  if (max_requests > 1 && !cover("", "\x01")) return;
+  for (PathView above = path; !above.is_root(); above = above.parent()) {
+    const std::string first = lister_.key_of(above).value_or("");
+    if (!cover(first, first + '0')) return;  // '0' follows '/'
+  }
+  cover("", ScanPlan::kAboveAllKeys);
+}
+
+}  // namespace ragfs

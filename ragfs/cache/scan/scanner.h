@@ -1,0 +1,97 @@
+// Scanner: revalidates the cached entries of an object store in the background (docs/internals/consistency.md,
+// "Scans").
+//
+// Readers report what they cache and use. While the mount is in use, one thread runs a Scan of those objects before
+// they are due, and keeps the epoch lease. If a reader has needed the backend all the same, it scans the surrounding
+// tree. Bounds: a token bucket limits the requests. Reports are dropped while kMaxReports are queued. Thread-safety:
+// all methods may be called from any thread. Only the destructor waits for a scan.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
+#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/scan_plan.h"
+
+namespace ragfs {
+
+class Scanner {
+ public:
+  enum class Event : uint8_t {
+    stored,
+    used,
+    unconfirmed,  // a reader found an entry that is due, below the floor, or of another epoch
+  };
+
+  // The most requests of one scan. 0 if the mount does not scan.
+  static size_t max_requests(const CachedMountConfig& config);
+
+  // The references must outlive this object. `active_scanners` counts the mounts in use, which share the budget
+  // equally.
+  Scanner(MountState& mount, const DomainClock& clock, const CachedMountConfig& config,
+          std::atomic<int>& active_scanners);
+  ~Scanner() { stop(); }
+
+  // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
+  void report(PathView path, ObjectKind kind, Event event);
+  // Interrupts a running scan, and starts no further one.
+  void stop();
+  // Why the last scan was incomplete and what to do, or "". Names no server or path.
+  std::string warning() const;
+
+ private:
+  static constexpr size_t kMaxReports = 16'384;
+  struct Report {
+    Path path;
+    ObjectKind kind;
+    Event event;
+  };
+
+  void run();
+  // Waits for a tick, or for a report that needs a scan.
+  std::vector<Report> take_reports();
+  void step(const std::vector<Report>& reports);
+  void update_use(bool was_read, int64_t now_ns);
+  double requests_in(int64_t duration_ns) const;
+  void scan_plan();
+  void explore(PathView path);
+  Context scan_context() const;
+  void set_warning(std::string warning);
+
+  MountState& mount_;
+  const DomainClock& clock_;
+  const std::shared_ptr<KeyLister> lister_;
+  const int64_t requests_per_minute_;
+  const size_t max_requests_;
+  const int64_t period_ns_;
+  std::atomic<int>& active_scanners_;
+
+  // Used by the thread only.
+  ScanPlan plan_;
+  bool is_in_use_ = false;
+  uint64_t lookups_ = 0;  // the mount's hits and misses
+  int64_t in_use_until_ns_ = 0;
+  int64_t lease_kept_at_ns_ = 0;
+  double tokens_;
+  int64_t refilled_at_ns_;
+  int64_t next_scan_ns_ = 0;
+  Stamp scanned_at_;              // of the oldest page that the plan counts as covered
+  size_t needed_requests_ = 0;    // by the next scan, judging from the last one
+  size_t listing_requests_ = 0;   // the part of those for single directories
+  size_t explored_requests_ = 0;  // since the last scan
+
+  std::atomic<bool> stopping_{false};
+  std::atomic<bool> started_{false};
+  mutable Mutex mutex_;
+  CondVar wakeup_;
+  bool is_urgent_ RAGFS_GUARDED_BY(mutex_) = false;
+  std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);
+  std::string warning_ RAGFS_GUARDED_BY(mutex_);
+  Thread thread_;  // last, so that it is joined first
+};
+
+}  // namespace ragfs

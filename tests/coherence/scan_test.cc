@@ -1,0 +1,318 @@
+// Scans over minutes of simulated time, with the default budget. A page has 10 keys here instead of 1,000.
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <random>
+
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/cache/cached_file_system.h"
+#include "ragfs/cache/scan/scan_plan.h"
+#include "ragfs/fs/file_system_wrapper.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
+#include "tools/stress/emulated_key_lister.h"
+
+namespace ragfs {
+namespace {
+
+// A memfs with the listings of an object store. It counts the reads of the thread that created it.
+class ScannedStore final : public FileSystemWrapper {
+ public:
+  ScannedStore() : FileSystemWrapper(MemFileSystem::open({}).value()), traits_(inner_->traits()) {
+    traits_.recursive_listing = traits_.listings_include_versions = traits_.implicit_directories = true;
+    traits_.directory_times = false;
+  }
+  const FileSystemTraits& traits() const override { return traits_; }
+  bool proves_content(std::string_view, std::string_view) const override { return has_content_hashes; }
+  Result<FileContent> read_file(const Context& ctx, PathView path) override { return counted().read_file(ctx, path); }
+  Result<FileInfo> stat(const Context& ctx, PathView path) override { return counted().stat(ctx, path); }
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
+    return counted().version(ctx, path);
+  }
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+    auto entries = counted().read_dir(ctx, path);
+    if (!entries) return entries;
+    for (FileInfo& entry : *entries) {
+      if (entry.is_dir()) {
+        entry = {.name = entry.name, .mode = kDefaultDirMode, .kind = FileKind::directory};
+      } else {
+        entry.version_hash = hash64(inner_->version(ctx, Path::join(path, entry.name).value()).value());
+      }
+    }
+    return entries;
+  }
+
+  size_t waits = 0;
+  bool has_content_hashes = true;
+
+ private:
+  FileSystem& counted() {
+    waits += std::this_thread::get_id() == reader_ ? 1 : 0;
+    return *inner_;
+  }
+  FileSystemTraits traits_;
+  const std::thread::id reader_ = std::this_thread::get_id();
+};
+
+class SlowKeyLister final : public EmulatedKeyLister {
+ public:
+  using EmulatedKeyLister::EmulatedKeyLister;
+  Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override {
+    Result<KeyPage> page = EmulatedKeyLister::list_keys(ctx, after);
+    DeterministicScheduler& scheduler = *DeterministicScheduler::current();
+    (void)scheduler.wait_for(this, scheduler.monotonic_ns() + 115 * kNsPerMs);
+    if (on_page) on_page(page);
+    return page;
+  }
+  std::function<void(Result<KeyPage>&)> on_page;
+};
+
+class Scans : public ::testing::Test {
+ protected:
+  static Path file(size_t n) {
+    return Path::parse(fmt::format("/r/g{:02}/d{}/f{}", n / 50, n / 5 % 10, n % 5)).value();
+  }
+  static Path at(std::string_view text) { return Path::parse(text).value(); }
+
+  void put(FileSystem& fs, const Path& path, std::string_view data) {
+    ASSERT_TRUE(fs.ensure_parent_dirs(ctx, path, kDefaultDirMode));
+    ASSERT_TRUE(fs.write(ctx, path, data, 0, WriteFlag::create));
+  }
+  void create_tree(size_t files) {
+    for (size_t n = 0; n < files; ++n) put(*store, file(n), "old");
+    restart();
+  }
+  void restart() {
+    cached.reset();
+    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), provider);
+    cached = mount();
+  }
+  std::unique_ptr<CachedFileSystem> mount() {
+    CachedMountConfig config;
+    config.revalidate_ms = 60'000;
+    config.key_lister = lister;
+    config.scan_requests_per_minute = 60;
+    return std::make_unique<CachedFileSystem>(store, domain, config);
+  }
+  void sleep_ms(int64_t ms) { (void)scheduler.wait_for(this, scheduler.monotonic_ns() + ms * kNsPerMs); }
+  std::string content(size_t n) { return cached->read(ctx, file(n), 0, 0).value().str(); }
+  uint64_t requests() const { return cached->count(CacheCounter::scan_requests); }
+
+  // These return the number of backend calls that the reads waited for.
+  size_t read_files(size_t from, size_t to, size_t step = 1) {
+    store->waits = 0;
+    for (size_t n = from; n < to; n += step) content(n);
+    return store->waits;
+  }
+  size_t read_twice_a_second(size_t from, size_t to, int seconds) {
+    store->waits = 0;
+    for (int i = 0; i < 2 * seconds; ++i, sleep_ms(500)) content(from + random() % (to - from));
+    return store->waits;
+  }
+  size_t walk_all() {
+    store->waits = 0;
+    EXPECT_TRUE(cached->tree(ctx, PathView(), {}));
+    return store->waits;
+  }
+
+  DeterministicScheduler scheduler{1};
+  const Context ctx;
+  std::mt19937 random{1};
+  const std::shared_ptr<ScannedStore> store = std::make_shared<ScannedStore>();
+  const std::shared_ptr<SlowKeyLister> lister = std::make_shared<SlowKeyLister>(store, 10);
+  const std::shared_ptr<CacheProvider> provider = EmbeddedProvider::create(EmbeddedConfig()).value();
+  std::shared_ptr<CoherenceDomain> domain;
+  std::unique_ptr<CachedFileSystem> cached;
+};
+
+TEST_F(Scans, KeepFilesAndListingsValidWithoutStoringThem) {
+  create_tree(200);  // 25 pages
+  read_files(0, 200);
+  walk_all();
+  const uint64_t fills = domain->counters().read(CacheCounter::fill);
+  sleep_ms(130'000);
+  EXPECT_TRUE(cached->try_read(ctx, file(7)));
+  EXPECT_EQ(read_files(0, 200), 0U);
+  EXPECT_EQ(walk_all(), 0U);
+  EXPECT_EQ(requests(), 2 * 25U);
+  EXPECT_EQ(domain->counters().read(CacheCounter::fill), fills);
+  EXPECT_EQ(cached->scan_warning(), "");
+}
+
+TEST_F(Scans, ConfirmFilesWhileTheirSiblingsAreWritten) {
+  create_tree(200);
+  read_files(0, 200);
+  size_t waits = 0;
+  for (int second = 0; second < 240; ++second) {
+    put(*cached, Path::join(file(random() % 200).view().parent(), "other").value(), "new");
+    waits += read_twice_a_second(0, 200, 1);
+  }
+  EXPECT_EQ(waits, 0U);
+  EXPECT_LE(requests(), 5 * 32U);
+}
+
+TEST_F(Scans, OneVersionCheckAfterARestartConfirmsTheTree) {
+  create_tree(200);
+  read_files(0, 200);
+  put(*store, file(199), "new");
+  restart();
+  EXPECT_EQ(read_files(120, 121), 1U);
+  EXPECT_EQ(cached->count(CacheCounter::file_hit), 0U);
+  EXPECT_EQ(cached->count(CacheCounter::file_miss), 1U);
+  sleep_ms(4'000);
+  EXPECT_EQ(content(199), "new");
+  EXPECT_EQ(read_twice_a_second(0, 200, 150), 0U);
+}
+
+TEST_F(Scans, StartAgainWhenTheFloorRises) {
+  create_tree(100);
+  read_files(0, 100);
+  sleep_ms(65'000);
+  put(*store, file(50), "new");
+  cached->suspect(PathView());
+  EXPECT_EQ(content(50), "new");
+  sleep_ms(3'000);
+  EXPECT_EQ(read_files(0, 100), 0U);
+}
+
+TEST_F(Scans, ShowOutsideChangesWithinRevalidateMs) {
+  create_tree(20);
+  read_files(0, 20);
+  walk_all();
+  sleep_ms(46'000);  // just after the first scan
+  put(*store, file(0), "new");
+  put(*store, at("/r/g00/d1/created"), "new");
+  ASSERT_TRUE(store->remove(ctx, file(10)));
+  ASSERT_TRUE(store->remove_all(ctx, at("/r/g00/d3")));
+  sleep_ms(60'000);
+  EXPECT_EQ(content(0), "new");
+  EXPECT_FALSE(cached->stat(ctx, at("/r/g00/d3")));
+  EXPECT_TRUE(cached->stat(ctx, at("/r/g00/d1/created")));
+  EXPECT_FALSE(cached->read(ctx, file(10), 0, 0));
+  EXPECT_EQ(cached->read_dir(ctx, at("/r/g00")).value().size(), 3U);
+}
+
+TEST_F(Scans, AListingHasTheStampOfItsFirstPage) {
+  create_tree(50);
+  read_files(0, 50);
+  walk_all();
+  lister->on_page = [&](Result<KeyPage>&) {
+    if (requests() != 2) return;
+    put(*store, at("/r/g00/a"), "new");  // belongs to the first page
+    cached->suspect(at("/r/g00"));
+  };
+  sleep_ms(50'000);
+  EXPECT_EQ(cached->read_dir(ctx, at("/r/g00")).value().size(), 11U);
+}
+
+TEST_F(Scans, APageThatMayOmitKeysConfirmsNoListing) {
+  create_tree(5);
+  read_files(0, 5);
+  walk_all();
+  put(*store, at("/r/g00/d0/omitted"), "new");
+  lister->on_page = [](Result<KeyPage>& page) {
+    page->keys.pop_back();
+    page->may_omit_keys = true;
+  };
+  sleep_ms(61'000);
+  EXPECT_EQ(read_files(0, 5), 0U);
+  EXPECT_EQ(cached->read_dir(ctx, at("/r/g00/d0")).value().size(), 6U);
+}
+
+TEST_F(Scans, DoNotTrustARacyVersion) {
+  store->has_content_hashes = false;
+  create_tree(1);
+  read_files(0, 1);
+  sleep_ms(61'000);
+  EXPECT_GT(read_files(0, 1), 0U);
+  sleep_ms(61'000);
+  EXPECT_EQ(read_files(0, 1), 0U);
+}
+
+TEST_F(Scans, CoverScatteredObjectsOfALargeTree) {
+  create_tree(1'500);
+  read_files(0, 1'500, 40);
+  ASSERT_TRUE(cached->read_dir(ctx, at("/r")));
+  sleep_ms(200'000);
+  EXPECT_EQ(read_files(0, 1'500, 40), 0U);
+  EXPECT_TRUE(cached->try_read_dir(ctx, at("/r"), 100));
+  EXPECT_LE(requests(), 4 * 40U);
+}
+
+TEST_F(Scans, BeyondTheBudgetPreferTheMostUsedAndNameTheSetting) {
+  create_tree(1'000);  // 123 pages
+  read_files(0, 1'000);
+  read_twice_a_second(900, 1'000, 200);
+  const uint64_t before = requests();
+  EXPECT_EQ(read_twice_a_second(900, 1'000, 180), 0U);
+  EXPECT_LE(requests() - before, 181U);
+  EXPECT_TRUE(cached->scan_warning().contains("cache.scan_requests_per_minute"));
+}
+
+TEST_F(Scans, MountsShareTheBudget) {
+  create_tree(800);
+  const std::unique_ptr<CachedFileSystem> second = mount();
+  read_files(0, 400);
+  for (size_t n = 400; n < 800; ++n) ASSERT_TRUE(second->read(ctx, file(n), 0, 0));
+  const auto total = [&] { return requests() + second->count(CacheCounter::scan_requests); };
+  sleep_ms(150'000);
+  const uint64_t before = total();
+  sleep_ms(180'000);
+  EXPECT_NEAR(static_cast<double>(total() - before), 180, 2);
+}
+
+TEST_F(Scans, PauseAfterFifteenIdleMinutes) {
+  create_tree(20);
+  read_files(0, 20);
+  sleep_ms(14 * 60'000);
+  EXPECT_EQ(read_files(0, 20), 0U);
+  sleep_ms(16 * 60'000);
+  const uint64_t before = requests();
+  sleep_ms(60 * 60'000);
+  EXPECT_EQ(requests(), before);
+  EXPECT_EQ(read_files(0, 1), 1U);
+  sleep_ms(1'000);
+  EXPECT_EQ(read_files(0, 20), 0U);
+}
+
+TEST_F(Scans, AFailedScanIsRepeatedBeforeEntriesAreDue) {
+  create_tree(20);
+  read_files(0, 20);
+  lister->on_page = [](Result<KeyPage>& page) { page = fail(ErrorCode::network, "reset"); };
+  sleep_ms(47'000);
+  EXPECT_TRUE(cached->scan_warning().contains("failed"));
+  lister->on_page = nullptr;
+  sleep_ms(14'000);
+  EXPECT_EQ(read_files(0, 20), 0U);
+  EXPECT_EQ(cached->scan_warning(), "");
+}
+
+TEST_F(Scans, ConfirmationsAreBoundedAndTheirSlotsReused) {
+  restart();
+  Confirmations table(*store, domain->clock(), kNsPerSec, 4'096);
+  const auto add_many = [&](size_t from) {
+    const ReadStart start{cached->coordinator().view().now(), domain->clock().now_ns()};
+    size_t found = 0;
+    for (size_t n = from; n < from + 5'000; ++n) table.add({cached->identity(), file(n)}, ObjectKind::file, n, start);
+    for (size_t n = from; n < from + 5'000; ++n) {
+      found += table.find({cached->identity(), file(n)}, ObjectKind::file, n) ? 1 : 0;
+      EXPECT_FALSE(table.find({cached->identity(), file(n)}, ObjectKind::file, n + 1));
+    }
+    return static_cast<double>(found);
+  };
+  EXPECT_NEAR(add_many(0), 4'000, 96);
+  sleep_ms(1'000);
+  EXPECT_NEAR(add_many(5'000), 4'000, 96);
+}
+
+TEST(ScanKeys, AListingStartsJustBeforeItsKey) {
+  for (const std::string key : {"a", "a/0", "a/.0", "a/ ", "a/\t", "a/~", "a/\x7f", "a/\xe4\xb8\xad", "a/b.md"}) {
+    EXPECT_LT(key_before(key), key);
+  }
+  EXPECT_GT(key_before("a/f19"), "a/f18999");
+  EXPECT_EQ(key_before("\xe4\xb8\xad\xe4\xb8\xad"), "\xe4\xb8\xad~");
+}
+
+}  // namespace
+}  // namespace ragfs

@@ -1,0 +1,133 @@
+"""Background scans of a real S3 store. tests/coherence/scan_test.cc has their schedule and budget."""
+
+import contextlib
+import json
+import os
+import sys
+import time
+from urllib.parse import quote
+
+import pytest
+
+import engine_servers
+from recording_proxy import RecordingProxy
+from roots import make_tree, minio, ragfs, s3_root, serving  # noqa: F401: fixtures
+from support import BUILD, run, wait_until
+
+pytestmark = pytest.mark.integration
+
+FILES = {f"{top}/d{i}/{name}": os.urandom(4096).hex().encode() for i in range(10)
+         for top, name in (("a", ".abstract.md"), ("a-b", "0"), ("a@b", "x+y.md"), ("\u4e2d", "\u6587"))}
+
+
+@pytest.fixture
+def sent(minio, s3_root, tmp_path, monkeypatch):
+    with RecordingProxy(minio) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{proxy.port}")
+        ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", FILES), "/")
+        proxy.requests.clear()
+        yield proxy.requests
+
+
+def configured(tmp_path, cache: dict, **mount) -> list:
+    s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
+    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": s3, **mount}], "cache": cache}
+    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
+    return ["-c", tmp_path / "ragfs.yaml"]
+
+
+def read(request, names) -> None:
+    for name in names:
+        assert request(f"/api/v1/files?path=/{quote(name)}") == FILES[name].decode()
+
+
+def stats(request) -> dict:
+    return json.loads(request("/api/v1/cache/stats"))
+
+
+def file_requests(sent) -> list[str]:
+    return [method for method, path, _ in list(sent) if path.endswith((".md", "/0", "\u6587"))]
+
+
+@pytest.fixture(params=["disk", "redis", "mooncake", "yuanrong"])
+def cache(request, tmp_path):
+    if request.param == "disk":
+        yield {"embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}}}
+    elif request.param == "redis":
+        yield {"provider": "redis", "redis": {"endpoints": [request.getfixturevalue("redis").url]}}
+    else:
+        with getattr(engine_servers, request.param)(tmp_path) as section:
+            yield section
+
+
+def test_a_new_process_confirms_the_tree_with_one_listing(sent, cache, tmp_path):
+    options = configured(tmp_path, {**cache, "operation_timeout_ms": 5000})
+    with contextlib.ExitStack() as first:
+        _, request = first.enter_context(serving(*options))
+        assert wait_until(lambda: [c["state"] for c in json.loads(request("/api/v1/health"))["components"]
+                                   if c["state"] != "ok"] == [])
+        read(request, FILES)
+        if "embedded" in cache:  # otherwise it stays, because Mooncake keeps the entries in its clients
+            first.close()
+        with serving(*options) as (_, request):
+            names = iter(FILES)
+            sent.clear()
+            read(request, [next(names)])
+            assert stats(request)["hits"] == 0 and stats(request)["misses"] == 1, "the read waited for S3"
+            while stats(request)["counters"]["file_hit"] == 0:  # each further read needs a HEAD until the scan is done
+                time.sleep(0.5)
+                read(request, [next(names)])
+            time.sleep(0.5)
+            assert set(file_requests(sent)) == {"HEAD"}
+            sent.clear()
+            read(request, FILES)
+            assert file_requests(sent) == []
+            counters = stats(request)["counters"]
+            assert counters["scan_requests"] == 1
+            assert counters["fill"] == (0 if "embedded" in cache else counters["revalidated"])
+
+
+@pytest.mark.parametrize("cache", ["disk"], indirect=True)
+def test_short_commands_and_a_budget_of_zero_do_not_scan(sent, cache, tmp_path):
+    paths = [f"/{name}" for name in FILES]
+    ragfs(*configured(tmp_path, cache), "cat", *paths)
+    sent.clear()
+    ragfs(*configured(tmp_path, cache), "cat", *paths)
+    with serving(*configured(tmp_path, {**cache, "scan_requests_per_minute": 0})) as (_, request):
+        read(request, FILES)
+        assert stats(request)["hits"] == 0 and stats(request)["counters"]["scan_requests"] == 0
+    assert "GET" not in file_requests(sent) and len(file_requests(sent)) == 2 * len(FILES)
+
+
+def test_stats_and_doctor_name_the_setting(sent, tmp_path):
+    options = configured(tmp_path, {"scan_requests_per_minute": 1}, revalidate_ms=200)
+    with serving(*options) as (_, request):
+        read(request, FILES)
+        for command in ("stats", "doctor"):
+            assert wait_until(lambda: "raise cache.scan_requests_per_minute" in ragfs(*options, command).stdout)
+
+
+MODULE_SCRIPT = """
+import json, os, sys, time
+import ragfs_python
+client = ragfs_python.RAGFSBindingClient()
+client.mount("s3fs", "/m", {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"],
+                            "access_key_id": os.environ["AWS_ACCESS_KEY_ID"],
+                            "secret_access_key": os.environ["AWS_SECRET_ACCESS_KEY"]})
+def misses_of_a_walk():
+    before = client.cache_stats()["misses"]
+    for entry in client.tree_directory("/m", show_hidden=True):
+        (client.stat if entry["info"]["isDir"] else client.read)(entry["path"])
+    return client.cache_stats()["misses"] - before
+cold = misses_of_a_walk()
+time.sleep(9)
+print(json.dumps([cold, misses_of_a_walk(), client.cache_stats()["counters"]["scan_requests"]]))
+"""
+
+
+def test_the_python_module_has_only_hits_after_a_pause(sent, tmp_path):
+    (tmp_path / "module.yaml").write_text("python: {revalidate_ms: 8000}")
+    environment = {**os.environ, "RAGFS_CONFIG": str(tmp_path / "module.yaml"), "PYTHONPATH": str(BUILD / "python")}
+    cold, paused, scan_requests = json.loads(run([sys.executable, "-c", MODULE_SCRIPT], env=environment))
+    assert cold >= len(FILES) and paused == 0 and scan_requests > 0
+    assert file_requests(sent) == ["GET"] * len(FILES)
