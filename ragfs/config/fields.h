@@ -6,6 +6,8 @@
 
 namespace ragfs {
 
+inline constexpr double kDayMs = 86'400'000;
+
 // The top-level section, which describes `Config`.
 const Section& config_section();
 
@@ -16,5 +18,6 @@ const Section& dynamic_fields();  // provider `dynamic`: a cache library written
 const Section& s3_fields();
 const Section& sql_fields();
 const Section& queue_fields();
+const Section& server_fields();
 
 }  // namespace ragfs
