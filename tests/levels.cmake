@@ -15,10 +15,10 @@ set(integration
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/seaweedfs")
+set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)")
 
 # ./test deployment selects these in addition to tests/deployment.
-set(deployment "^contract[.].*/seaweedfs")
+set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
 
 # Must run alone, because it checks a latency bound, or because its mount namespace would keep the loop devices of other
 # tests mounted.

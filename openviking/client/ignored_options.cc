@@ -55,7 +55,7 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
   if (type != "s3fs") return {};
   BackendOptions s3{
       .strings = {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
-                  "directory_marker_mode"},
+                  "directory_marker_mode", "server_side_encryption", "sse_kms_key_id"},
       .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"},
       .integers = {"stall_timeout_ms"}};
   // An incomplete pair of credentials is ignored (mount_parameters.cc), so its keys then get a warning.

@@ -126,6 +126,8 @@ void parse_s3fs(const Json& parameters, S3Section& s3) {
   read_text(parameters, "session_token", s3.given_session_token);
   read_text(parameters, "normalize_encoding_chars", s3.normalize_encoding_chars);
   read_text(parameters, "directory_marker_mode", s3.directory_marker_mode);
+  read_text(parameters, "server_side_encryption", s3.server_side_encryption);
+  read_text(parameters, "sse_kms_key_id", s3.sse_kms_key_id);
   if (s3.access_key_id.empty() || s3.given_secret_access_key.empty()) {  // used only when both are set
     s3.access_key_id.clear();
     s3.given_secret_access_key.clear();

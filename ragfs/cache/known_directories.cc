@@ -1,6 +1,7 @@
 #include "ragfs/cache/known_directories.h"
 
 #include "ragfs/base/hash.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -49,7 +50,7 @@ std::optional<FileInfo> KnownDirectories::find(PathView path) {
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
-  const Entry* const stored = found == shard.entries.end() ? nullptr : &found->second;
+  const Entry* const stored = found == shard.entries.end() || found->second.is_hint ? nullptr : &found->second;
   std::optional<Entry> scanned;
   if (stored == nullptr || !is_valid(path, *stored)) {
     scanned = from_scan(path, stored);
@@ -63,6 +64,13 @@ std::optional<FileInfo> KnownDirectories::find(PathView path) {
                   .kind = FileKind::directory};
 }
 
+bool KnownDirectories::is_expected(PathView path) {
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(path.text());
+  return found != shard.entries.end() && is_valid(path, found->second);
+}
+
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
   if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) || !mount_.serves(path)) return;
   mount_.report_cached(path, ObjectKind::subtree);
@@ -73,8 +81,7 @@ void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int
                                  Entry{info.mode, info.mtime_ns, info.size, stamp, time_ns, Path(path), stamp});
 }
 
-// An ancestor without an entry gets none, because the store may also have a file of that name.
-void KnownDirectories::on_written(PathView path, Stamp commit) {
+void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns) {
   if (!is_object_store_ || path.is_root() || !mount_.serves(path)) return;
   for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
     Shard& shard = shard_of(dir);
@@ -84,12 +91,20 @@ void KnownDirectories::on_written(PathView path, Stamp commit) {
     found->second.known_path = Path(path);
     found->second.known_path_stamp = commit;
   }
+  const PathView parent = path.parent();
+  if (parent.is_root() || !mount_.serves(parent) || !MountPath(mount_, parent).at.is_current()) return;
+  if (is_lock_file_name(path.name()) || is_expected(parent)) return;  // the backend does not check a lock's parent
+  Shard& shard = shard_of(parent);
+  const MutexLock lock(shard.mutex);
+  if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
+  shard.entries.insert_or_assign(std::string(parent.text()),
+                                 Entry{kDefaultDirMode, 0, 0, commit, began_ns, Path(path), commit, /*is_hint=*/true});
 }
 
 void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
   if (!has_markers_) return;
   add(path, FileInfo{.name = {}, .mode = kDefaultDirMode}, commit, began_ns);
-  on_written(path, commit);
+  on_written(path, commit, began_ns);
 }
 
 }  // namespace ragfs

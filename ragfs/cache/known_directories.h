@@ -41,12 +41,15 @@ class KnownDirectories {
   bool includes_root() const { return is_database_; }
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
   std::optional<FileInfo> find(PathView path);
+  // Like find(), but also true for the parent of a written file. That is only a hint (Context::expects_parent), because
+  // the store may also have a file of that name.
+  bool is_expected(PathView path);
 
   // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
   // Call these two after a successful mutation. They make `path` the known path of its ancestors; on_mkdir() also adds
   // it. `commit` must come from Mutation::undisturbed_commit().
-  void on_written(PathView path, Stamp commit);
+  void on_written(PathView path, Stamp commit, int64_t began_ns);
   void on_mkdir(PathView path, Stamp commit, int64_t began_ns);
 
  private:
@@ -58,6 +61,7 @@ class KnownDirectories {
     int64_t time_ns;
     Path known_path;
     Stamp known_path_stamp;
+    bool is_hint = false;  // only for is_expected()
   };
   struct Shard {
     Mutex mutex;

@@ -51,6 +51,8 @@ bool ListingUpdate::collect() {
     const int64_t time_ns = hit->envelope.info.filled_at_ns;
     const std::optional<FileInfo> entry = view->find(child.name());
     if (entry && child != path_ && !entry->is_dir()) return false;
+    had_parent_ = child == path_ || (entry && child == path_.parent());
+    was_file_ = child == path_ && entry && !entry->is_dir();
     absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
     if (view->size() < kMaxUpdatedEntries) listings_.push_back({dir, child, view->entries(), time_ns});
   }

@@ -25,6 +25,9 @@ class ListingUpdate {
 
   // True if the listings showed that the path did not exist.
   bool was_absent() const { return absent_at_ns_.has_value(); }
+  // True if they showed that the path was a file, or that its parent was a directory.
+  bool was_file() const { return was_file_; }
+  bool had_parent() const { return had_parent_; }
 
   // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
@@ -55,6 +58,8 @@ class ListingUpdate {
   Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
   std::vector<Listing> listings_;        // from the root downward
   std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors
+  bool was_file_ = false;
+  bool had_parent_ = false;
 };
 
 }  // namespace ragfs

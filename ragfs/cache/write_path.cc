@@ -113,8 +113,13 @@ class WritePath::Write {
     return result;
   }
 
-  // During the backend call: true if the cached listings showed that the path did not exist.
-  bool was_absent() const { return listings_ && listings_->was_absent(); }
+  // For the backend call: `ctx`, with what the cache knew about the path before the intent.
+  Context hinted(Context ctx) const {
+    ctx.expects_absent = was_absent_;
+    ctx.expects_no_directory = was_absent_ || was_file_;
+    ctx.expects_parent = had_parent_;
+    return ctx;
+  }
 
   template <typename Call>
   auto run(const MountPath& target, const Call& call_backend) {
@@ -165,9 +170,21 @@ class WritePath::Write {
     }
     if (adds_entry && !whole_backend_) {
       listings_.emplace(writes_.mount_, writes_.domain_, changes.front().target->path);
+      if (!ctx_.bypass_cache) collect_hints(*changes.front().target);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_->begin(has_content || proves_existence, deadline);
+  }
+
+  void collect_hints(const MountPath& target) {
+    const auto is_cached_file = [&] {
+      if (!writes_.mount_.serves(target.path)) return false;
+      const std::optional<CacheHit> hit = writes_.domain_.reader().try_lookup(target.at, ObjectKind::file);
+      return hit && !writes_.mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns);
+    };
+    was_absent_ = listings_->was_absent();
+    was_file_ = listings_->was_file() || (!was_absent_ && is_cached_file());
+    had_parent_ = was_file_ || listings_->had_parent() || writes_.directories_.is_expected(target.path.parent());
   }
 
   // Tells KnownDirectories that the changed path exists.
@@ -175,7 +192,7 @@ class WritePath::Write {
     const std::optional<Stamp> commit = mutation_->undisturbed_commit();
     if (!commit) return;
     if (change.is_mkdir) return writes_.directories_.on_mkdir(change.target->path, *commit, began_ns);
-    writes_.directories_.on_written(change.target->path, *commit);
+    writes_.directories_.on_written(change.target->path, *commit, began_ns);
   }
 
   template <typename R>
@@ -217,6 +234,9 @@ class WritePath::Write {
   MutationPlan plan_;  // until begin()
   std::optional<Mutation> mutation_;
   std::optional<ListingUpdate> listings_;  // for one file write or mkdir in an object store
+  bool was_absent_ = false;
+  bool was_file_ = false;
+  bool had_parent_ = false;
   bool whole_backend_ = false;
 };
 
@@ -235,8 +255,9 @@ Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::str
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
   const Change change{&target, whole_file ? std::optional(data) : std::nullopt};
   Write write(*this, ctx, plan_file(target));
-  return write.run(std::span(&change, 1),
-                   [&](const Context& locked) { return backend_.write(locked, path, data, offset, flag); });
+  return write.run(std::span(&change, 1), [&](const Context& locked) {
+    return backend_.write(write.hinted(locked), path, data, offset, flag);
+  });
 }
 
 Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
@@ -265,12 +286,8 @@ FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t
   const MountPath target(mount_, path);
   const Change change{.target = &target, .is_mkdir = true};
   Write write(*this, ctx, plan_path(target));
-  return write.run(std::span(&change, 1), [&](const Context& locked) {
-    if (!write.was_absent() || ctx.bypass_cache) return backend_.mkdir(locked, path, mode);
-    Context hinted = locked;
-    hinted.expects_absent = true;
-    return backend_.mkdir(hinted, path, mode);
-  });
+  return write.run(std::span(&change, 1),
+                   [&](const Context& locked) { return backend_.mkdir(write.hinted(locked), path, mode); });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {

@@ -18,7 +18,10 @@ ExitCode report_path_error(Session& session, std::string_view command, PathView 
 
 UnreadableSink report_skipped(Session& session, std::string_view command, ExitCode& code) {
   return [&session, command, &code](PathView path) {
-    code = session.console().report(command, ErrorCode::permission_denied, fmt::format("{}: skipped", path.text()));
+    const bool is_deep = path.text().size() + kMaxNameBytes >= kMaxPathBytes;
+    code = session.console().report(
+        command, ErrorCode::permission_denied,
+        fmt::format("{}: skipped{}", path.text(), is_deep ? "; paths in it may be too long" : ""));
   };
 }
 

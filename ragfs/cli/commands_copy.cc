@@ -63,7 +63,9 @@ class InTreeCopier final : public Copier {
     Result<std::vector<TreeEntry>> entries = fs_.tree(context_, root_, options);
     if (!entries) return std::unexpected(std::move(entries.error()));
     for (TreeEntry& entry : *entries) {
-      listings_[Path(PathView::from_normal(entry.path).parent())].push_back(std::move(entry.info));
+      // With the path of its mount, an entry can be too long. The copy reports the first such level.
+      const Result<Path> parent = Path::parse(std::string_view(entry.path).substr(0, entry.path.rfind('/')));
+      if (parent) listings_[*parent].push_back(std::move(entry.info));
     }
     return {};
   }

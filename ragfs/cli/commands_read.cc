@@ -185,7 +185,7 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       return !console.out_closed();
     });
     if (!result) return report_path_error(session, "grep", path, result.error());
-    if (console.json()) matches.finish({{"count", count}});
+    if (console.json()) matches.finish({{"count", count}, {"more", count == options.limit}});
     if (count == options.limit && !console.json()) {
       console.warn("grep", "stopped at --limit; there may be more matches");
     }

@@ -41,7 +41,9 @@ class Importer final : public Copier {
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
 
   std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
-    if (info.kind == FileKind::other) return "it is a symlink, a special file or the tree's own database";
+    if (info.kind == FileKind::other) {
+      return host_.is_reserved(path) ? "it is the tree's own database" : kSpecialFileReason;
+    }
     if (is_obsolete_guard_file(path, info)) return "it only marks the source as unencrypted";
     return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
   }
@@ -137,7 +139,7 @@ class Exporter final : public Copier {
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return instance_.fs().read_dir(context_, dir); }
 
   std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
-    if (info.kind == FileKind::other) return "it is a symlink or a special file";
+    if (info.kind == FileKind::other) return kSpecialFileReason;
     return info.is_dir() && instance_.is_control(path) ? kControlMountReason : "";
   }
 

@@ -75,6 +75,11 @@ Result<std::vector<FileInfo>> HostDirectory::list(PathView dir) const {
   return entries;
 }
 
+bool HostDirectory::is_reserved(PathView path) const {
+  const std::filesystem::path file = host_path(path);
+  return std::ranges::any_of(options_.reserved_files, [&](const std::string& reserved) { return reserved == file; });
+}
+
 Result<DataSource> HostDirectory::open_source(PathView file) const {
   Result<OwnedFd> opened = open(file, O_RDONLY | O_NONBLOCK | O_NOCTTY);  // it may have become a FIFO or a device
   if (!opened) return std::unexpected(opened.error());

@@ -34,6 +34,8 @@ class HostDirectory {
   HostDirectory(std::string path, OwnedFd fd, Options options)
       : path_(std::move(path)), fd_(std::move(fd)), options_(std::move(options)) {}
 
+  // Whether `path` is one of Options::reserved_files.
+  bool is_reserved(PathView path) const;
   // Omits temporary files. Symlinks are FileKind::other.
   Result<std::vector<FileInfo>> list(PathView dir) const;
   // The result keeps the file open and must not outlive this object. Its reads fail with io once the file has changed.

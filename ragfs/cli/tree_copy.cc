@@ -78,6 +78,7 @@ class TreeCopy {
 
   CopyCounts report_until_done(Progress& progress) {
     ExitCode code = ExitCode::ok;
+    bool is_incomplete = false;
     CopyCounts counts;
     for (bool done = false; !done;) {
       const CopyCounts previous = counts;
@@ -95,6 +96,7 @@ class TreeCopy {
       for (const Notice& notice : notices) {
         if (notice.is_warning) {
           session_.console().warn(options_.command, notice.error.message);
+          is_incomplete = is_incomplete || notice.error.message.ends_with(kSpecialFileReason);
         } else {
           code = first_failure(code, report_path_error(session_, options_.command, notice.path, notice.error));
         }
@@ -102,7 +104,7 @@ class TreeCopy {
       progress.advance(counts.files + counts.skipped - previous.files - previous.skipped,
                        counts.bytes - previous.bytes);
     }
-    counts.code = code;
+    counts.code = first_failure(code, is_incomplete ? ExitCode::unsupported : ExitCode::ok);
     return counts;
   }
 

@@ -32,6 +32,9 @@ struct CopiedFile {
   bool skipped = false;  // the target already had the content
 };
 
+// Such an entry is the user's data, so ignoring it makes the exit code nonzero.
+inline constexpr std::string_view kSpecialFileReason = "it is a symlink or a special file";
+
 class Copier {
  public:
   virtual ~Copier() = default;

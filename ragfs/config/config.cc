@@ -109,6 +109,10 @@ class Validator {
 
   void check_s3(const S3Section& s3, const std::string& field) {
     if (s3.bucket.empty()) add_problem(field + "bucket", "is missing; s3fs needs a bucket");
+    const std::string& encryption = s3.server_side_encryption;
+    if (!encryption.empty() && encryption != "AES256" && encryption != "aws:kms" && encryption != "aws:kms:dsse") {
+      add_problem(field + "server_side_encryption", "must be AES256, aws:kms or aws:kms:dsse");
+    }
     const bool has_secret = !s3.secret_access_key_env.empty() || !s3.secret_access_key_file.empty();
     check_secret_source(field + "secret_access_key_env", s3.secret_access_key_env, s3.secret_access_key_file);
     if (has_secret == s3.access_key_id.empty()) {

@@ -223,6 +223,8 @@ const std::vector<Row>& rows() {
       {s3 + "disable_batch_delete", "true", "true", "1", "true or false", ""},
       {s3 + "auto_detect_content_type", "true", "true", "1", "true or false", ""},
       {s3 + "confirm_writes", "false", "false", "1", "true or false", ""},
+      {s3 + "server_side_encryption", "AES256", "\"AES256\"", "[]", "a list is not allowed", ""},
+      {s3 + "sse_kms_key_id", "k", "\"k\"", "[]", "a list is not allowed", ""},
       {s3 + "connect_timeout_ms", "10", "10", "0", "an integer from 1", ""},
       {s3 + "stall_timeout_ms", "10", "10", "0", "an integer from 1", ""},
       {s3 + "attempts", "1", "1", "0", "an integer from 1 to 20", ""},

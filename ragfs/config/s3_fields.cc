@@ -46,6 +46,11 @@ const Section& s3_fields() {
           field("confirm_writes", &S3Section::confirm_writes)
               .help("Fetch the modification time after a write, so that the cache can store the file. If false, a "
                     "write needs one request fewer, and the next read is a miss."),
+          field("server_side_encryption", &S3Section::server_side_encryption)
+              .help("Encryption to request for new objects: `AES256` (SSE-S3), `aws:kms` or `aws:kms:dsse`; empty: "
+                    "`$RAGFS_S3_SERVER_SIDE_ENCRYPTION`, otherwise the bucket's default."),
+          field("sse_kms_key_id", &S3Section::sse_kms_key_id)
+              .help("ID or ARN of the KMS key; empty: `$RAGFS_S3_SSE_KMS_KEY_ID`, otherwise the store's default key."),
           field("connect_timeout_ms", &S3Section::connect_timeout_ms)
               .help("Time limit for opening a connection.")
               .range(1, 600'000, "ms"),
@@ -54,7 +59,7 @@ const Section& s3_fields() {
               .range(1, 600'000, "ms"),
           field("attempts", &S3Section::attempts)
               .help("Maximum number of attempts of a request after transient errors, including the first. The delay "
-                    "between attempts grows.")
+                    "between attempts grows. Throttled attempts do not count, unless this is 1.")
               .range(1, 20),
           field("max_parallel", &S3Section::max_parallel)
               .help("Maximum number of concurrent requests per operation.")

@@ -85,10 +85,15 @@ class ListingCollector {
       return hidden || is_internal_name(info.name);
     });
     sort_entries(*listing);
+    bool is_reported = false;
     for (FileInfo& info : *listing) {
       if (next.size() >= options_.node_limit) break;
       Result<Path> path = Path::join(parent.path, info.name);
-      if (!path) continue;  // the name or the path is too long to be accessed
+      if (!path) {  // too long to be accessed
+        if (!options_.on_unreadable) return std::unexpected(path.error());
+        if (!std::exchange(is_reported, true)) options_.on_unreadable(parent.path);
+        continue;
+      }
       parent.children.push_back(next.size());
       next.push_back({*std::move(path), std::move(info), {}});
     }

@@ -60,7 +60,10 @@ class MultiMountGrep {
     return [this, part_root, &mounts](GrepMatch&& match) {
       const Result<Path> file =
           match.file == "." ? Path(part_root) : Path::parse(std::string(part_root.text()) + "/" + match.file);
-      if (!file) return true;
+      if (!file) {  // too long, with the path of the mount
+        if (options_.on_unreadable) options_.on_unreadable(part_root);
+        return true;
+      }
       const bool shadowed = std::ranges::any_of(mounts, [&](const Mount& mount) {
         return mount.path.view() != part_root && mount.path.view().is_within(part_root) &&
                file->view().is_within(mount.path);

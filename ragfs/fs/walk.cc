@@ -16,6 +16,7 @@ struct Frame {
   Path dir;
   std::vector<FileInfo> children;
   size_t next = 0;
+  bool is_reported = false;  // to WalkRules::on_unreadable
 };
 
 void sort_children(std::vector<FileInfo>& entries, WalkOrder order) {
@@ -46,7 +47,11 @@ class Walker {
       }
       const FileInfo& child = frame.children[frame.next++];
       const Result<Path> path = Path::join(frame.dir, child.name);
-      if (!path) continue;  // the name or the path is too long to be accessed
+      if (!path) {  // too long to be accessed
+        if (!rules_.on_unreadable) return std::unexpected(path.error());
+        if (!std::exchange(frame.is_reported, true)) rules_.on_unreadable(frame.dir);
+        continue;
+      }
       const WalkItem item = make_item(*path, child, frames_.size());
       const Result<bool> keep_going = visit(item);
       if (!keep_going) return std::unexpected(keep_going.error());

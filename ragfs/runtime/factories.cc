@@ -181,6 +181,8 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
     config.max_parallel = section.max_parallel;
     config.max_calls = section.max_calls;
     config.part_bytes = section.part_bytes;
+    config.server_side_encryption = section.server_side_encryption;
+    config.sse_kms_key_id = section.sse_kms_key_id;
     return s3::S3FileSystem::open(config);
   }
   return feature::kS3.missing();

@@ -51,7 +51,6 @@ class TempDir {
 
 struct BackendHarness {
   std::shared_ptr<TempDir> dir;  // nullptr if the backend needs no directory
-  std::shared_ptr<proxy_test::HttpProxy> proxy = nullptr;
   std::shared_ptr<FileSystem> fs;
 };
 
@@ -78,27 +77,19 @@ inline BackendHarness make_local_harness() {
   return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value()};
 }
 
-// s3fs leaves conflicts between files and directories to the store (docs/guides/s3.md), so the contract needs a store
-// that detects them.
-inline BackendHarness make_s3_harness() {
-  const s3_test::S3Server& server = s3_test::S3Server::shared();
-  const std::shared_ptr<proxy_test::HttpProxy> proxy = server.hierarchical_proxy();
-  s3::S3Config config = server.fresh_config();
-  config.endpoint = proxy->endpoint();
-  return {.dir = nullptr, .proxy = proxy, .fs = s3::S3FileSystem::open(config).value()};
-}
-
-// s3fs detects those conflicts itself at SeaweedFS (hierarchy.h).
-inline BackendHarness make_seaweedfs_harness() {
-  s3::S3Config config = s3_test::S3Server::shared(s3_test::S3Server::Kind::seaweedfs).fresh_config();
-  config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
-  config.encoded_chars += '\\';      // as docs/guides/s3.md advises
+inline BackendHarness make_s3_harness(s3_test::S3Server::Kind store, bool is_versioned) {
+  const s3_test::S3Server& server = s3_test::S3Server::shared(store);
+  s3::S3Config config = is_versioned ? server.versioned_config() : server.fresh_config();
+  if (store == s3_test::S3Server::Kind::seaweedfs) {
+    config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
+    config.encoded_chars += '\\';      // as docs/guides/s3.md advises
+  }
   return {.dir = nullptr, .fs = s3::S3FileSystem::open(config).value()};
 }
 
-inline BackendCase s3_case(const std::string& name, BackendHarness (*make)()) {
+inline BackendCase s3_case(const std::string& name, s3_test::S3Server::Kind store, bool is_versioned = false) {
   return {.name = name,
-          .make = make,
+          .make = [=] { return make_s3_harness(store, is_versioned); },
           .implicit_parents = true,
           .late_writes = true,
           .max_path_bytes = 1000,  // keys are limited to 1,024 bytes, including the test's prefix
@@ -143,8 +134,10 @@ inline std::vector<BackendCase> all_backends() {
        .keeps_modes = true,
        .sparse_files = false},
       {.name = "localfs", .make = make_local_harness, .keeps_modes = true, .sparse_files = true},
-      s3_case("s3fs", make_s3_harness),
-      s3_case("seaweedfs", make_seaweedfs_harness),
+      s3_case("s3fs", s3_test::S3Server::Kind::minio),
+      s3_case("s3fs_versioned", s3_test::S3Server::Kind::minio, /*is_versioned=*/true),
+      s3_case("seaweedfs", s3_test::S3Server::Kind::seaweedfs),
+      s3_case("seaweedfs_versioned", s3_test::S3Server::Kind::seaweedfs, /*is_versioned=*/true),
       {.name = "encrypted", .make = make_encrypted_harness, .keeps_modes = true, .sparse_files = false},
       {.name = "sqlite",
        .make = make_sqlite_harness,

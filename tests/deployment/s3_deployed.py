@@ -12,6 +12,7 @@ import urllib.parse
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import quote
 from xml.etree import ElementTree
 
 from deployed import config_file, python_calls
@@ -102,14 +103,15 @@ def send(store: str, request: Request, service: str = "s3") -> tuple[int, dict, 
 
 def put_objects(store: str, objects: dict[str, str]) -> None:
     for key, text in objects.items():
-        assert send(store, Request("PUT", f"/tree/{key}", {}, {}, text.encode()))[0] == 200
+        assert send(store, Request("PUT", f"/tree/{quote(key)}", {}, {}, text.encode()))[0] == 200
 
 
 def objects_below(store: str, prefix: str) -> dict[str, str]:
     """Returns the content of every object except the epoch record, by its key without `prefix`."""
     listing = ElementTree.fromstring(send(store, Request("GET", "/tree", {"list-type": "2", "prefix": prefix}, {}))[2])
-    return {key.text.removeprefix(prefix): send(store, Request("GET", f"/tree/{key.text}", {}, {}))[2].decode()
-            for key in listing.findall(".//{*}Key") if not key.text.endswith("/.ragfs-s3-epoch")}
+    keys = [key.text for key in listing.findall(".//{*}Key") if not key.text.endswith("/.ragfs-s3-epoch")]
+    return {key.removeprefix(prefix): send(store, Request("GET", quote(f"/tree/{key}"), {}, {}))[2].decode()
+            for key in keys}
 
 
 def session(store: str, *statements: dict) -> dict:

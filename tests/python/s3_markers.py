@@ -15,7 +15,8 @@ def kinds(path: str) -> dict:
     return {entry["name"]: entry["isDir"] for entry in client.ls(path) if entry["name"] != "backend_meta.json"}
 
 
-assert kinds("/local") == {"both": True, "marked": True, "made": True}, kinds("/local")
+(hidden,) = (name for name in kinds("/local") if name.startswith("ragfs-s3-unreadable-"))  # the object "both"
+assert kinds("/local") == {"both": True, "marked": True, "made": True, hidden: False}, kinds("/local")
 assert client.read("/local/both") == b"bytes"  # the object can still be read by its path
 assert client.read("/local/both/below.md") == b"below"
 assert client.stat("/local/marked")["isDir"]  # an empty object with a directory's name is a marker

@@ -14,6 +14,7 @@ from workers import EMBEDDED, HERE, OURS, run_python
 pytestmark = pytest.mark.integration
 
 KEY, SECRET = "testaccesskey", "testsecretkey"
+KMS_KEY = "test-key"
 
 
 def responds(url: str) -> bool:
@@ -34,6 +35,7 @@ def minio_process(home: Path, port: int) -> ServerProcess:
     (home / "data" / "tree").mkdir(parents=True)
     command = ["env", "-i", f"HOME={home}", f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}",
                "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_DOMAIN=localhost",
+               f"MINIO_KMS_SECRET_KEY={KMS_KEY}:{'A' * 43}=",
                installed_tool("servers/bin/minio"), "server", f"--address=127.0.0.1:{port}", home / "data"]
     return ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/minio/health/cluster"))
 

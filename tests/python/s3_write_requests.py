@@ -13,7 +13,7 @@ oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
 
 DIRECTORY = "/local/sessions/s"
-FILE = f"{DIRECTORY}/messages"
+FILE = f"{DIRECTORY}/messages.jsonl"
 parameters = json.loads(sys.argv[1])
 sent = {}
 with RecordingProxy(parameters["endpoint"]) as proxy:

@@ -45,6 +45,7 @@ TEST_F(S3Faults, RetriesTransientFailures) {
 }
 
 TEST_F(S3Faults, PersistentFailuresKeepTheirErrorCode) {
+  config.attempts = 1;  // otherwise, throttled requests are repeated for a minute
   open();
   put("/f", "content");
   proxy.set_handler([](const ProxyRequest&) { return ProxyAction::status(503, error_body("SlowDown")); });

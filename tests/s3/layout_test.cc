@@ -78,7 +78,7 @@ TEST_F(CaseA34, DirectoryTimesAreConstantAndNeedNoRequests) {
   std::vector<FileInfo> entries;
   const uint64_t requests = count_requests([&] { entries = *fs->read_dir(ctx, P("/dirs")); });
   EXPECT_EQ(entries.size(), 1'200U);
-  EXPECT_EQ(requests, 2U) << "one per page";
+  EXPECT_EQ(requests, 3U) << "one per page, and the mount's only GetBucketVersioning";
   EXPECT_EQ(*fs->stat(ctx, P("/dirs")), before);
 }
 
@@ -100,7 +100,7 @@ TEST_F(CaseA35, WalksNeedOneRequestPerPage) {
   EXPECT_EQ(tree.size(), kObjects + kObjects / 3);
   EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/"), "w/*/*.md", {})->entries.size(), kObjects); }),
             pages + 1);
-  EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 2U);
+  EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 3U);
   uint64_t found = 0;
   const uint64_t request_count = count_requests([&] {
     const auto done = fs->grep(ctx, P("/w"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
@@ -121,8 +121,8 @@ TEST_F(CaseA35, WalksNeedOneRequestPerPage) {
             pages + 100);
 }
 
-// Regression test: checking each source and target individually cost three requests per copied file.
-TEST_F(S3Layout, BulkCopyAndRenameNeedOneRequestPerFile) {
+// A HEAD finds the encryption of each source, which the copy must repeat. Listings check the targets.
+TEST_F(S3Layout, BulkCopyAndRenameNeedTwoRequestsPerFile) {
   open();
   constexpr uint64_t kObjects = 1'200;
   constexpr uint64_t kPages = 2;
@@ -142,13 +142,13 @@ TEST_F(S3Layout, BulkCopyAndRenameNeedOneRequestPerFile) {
     for (const auto& copied : fs->copy_many(ctx, items)) ASSERT_EQ(kind(copied), "ok");
   });
   EXPECT_GE(copying, kObjects);
-  EXPECT_LE(copying, kObjects + 2 * kPages + 1);
+  EXPECT_LE(copying, 2 * kObjects + kObjects / 50 + kPages + 1) << "and a HEAD per new directory";
   EXPECT_EQ(get(to.back()), "x");
   // Besides the copies: two listings of the source, one of the target, the batch deletes, a probe of both paths, and
   // the creation and deletion of two move markers, one of which is updated once.
   const uint64_t renaming = count_requests([&] { ASSERT_EQ(kind(fs->rename(ctx, P("/copy"), P("/moved"))), "ok"); });
   EXPECT_GE(renaming, kObjects);
-  EXPECT_LE(renaming, kObjects + 4 * kPages + 9);
+  EXPECT_LE(renaming, 2 * kObjects + 4 * kPages + 9);
   EXPECT_EQ(fs->glob(ctx, P("/moved"), "*/*", {})->entries.size(), kObjects);
   EXPECT_EQ(names("/"), (std::set<std::string>{"moved", "w"}));
 }

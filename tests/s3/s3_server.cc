@@ -188,4 +188,17 @@ s3::S3Config S3Server::fresh_config() const {
   return config;
 }
 
+s3::S3Config S3Server::versioned_config() const {
+  s3::S3Config config = fresh_config();
+  config.bucket = "versioned-bucket";
+  (void)send_requests(config, {{.method = "PUT"}});  // fails if the bucket exists
+  const std::string_view body = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+  const auto enabled = send_requests(config, {{.method = "PUT",
+                                               .query = {{"versioning", ""}},
+                                               .headers = {{"content-type", "application/xml"}},
+                                               .body = body}});
+  if (!enabled) throw std::runtime_error(enabled.error().text());
+  return config;
+}
+
 }  // namespace ragfs::s3_test

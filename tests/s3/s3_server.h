@@ -38,6 +38,8 @@ class S3Server {
   static constexpr const char* kBucket = "test-bucket";
   // Returns a configuration with a new, unused key prefix.
   s3::S3Config fresh_config() const;
+  // Likewise, for a second bucket, which keeps old versions.
+  s3::S3Config versioned_config() const;
 
   // Direct access to the bucket, bypassing s3fs. Keys include the prefix. All of these throw on failure.
   using Objects = std::map<std::string, std::string>;  // content by key

@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/clients/s3/session_pool.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
 

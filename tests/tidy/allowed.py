@@ -5,11 +5,13 @@ LONG_FILES: dict[str, str] = {}
 
 # Functions over 70 lines, as "file:function".
 LONG_FUNCTIONS = {
+    "ragfs/config/s3_fields.cc:s3_fields": "a table with one row per configuration key",
     "ragfs/config/keys_test.cc:rows": "a table with one row per configuration key",
 }
 
 # Raw `new`.
 RAW_NEW = {
+    "ragfs/clients/s3/session_pool.cc": "never destroyed, because threads may use it while the process exits",
     "ragfs/base/bytes.cc": "one allocation holds the reference count and the bytes; drop_ref() frees it",
     "ragfs/backends/mem/mem_content.cc": "placement new, so that the header and the content share one allocation",
 }

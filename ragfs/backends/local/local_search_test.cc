@@ -145,8 +145,8 @@ TEST_F(LocalSearch, GrepSearchesHiddenFilesIncludedByRule) {
   EXPECT_THAT(found, ElementsAre(".hdir/e.md:1:needle e"));
 }
 
-// A rename can push entries beyond the maximum path length. A traversal skips them and continues.
-TEST_F(LocalSearch, TraversalsSkipOverlongPaths) {
+// A rename can push entries beyond the maximum path length. A traversal reports their directory, or fails.
+TEST_F(LocalSearch, TraversalsReportOverlongPaths) {
   const std::string part(200, 'x');
   std::string deep = "/g/sub";
   for (int i = 0; i < 18; ++i) {
@@ -160,8 +160,12 @@ TEST_F(LocalSearch, TraversalsSkipOverlongPaths) {
     ASSERT_EQ(kind(fs->mkdir(ctx, P(lower), kDefaultDirMode)), "ok");
   }
   ASSERT_EQ(kind(fs->rename(ctx, P("/g/sub"), P(lower + "/sub"))), "ok");
-  EXPECT_EQ(kind(fs->tree(ctx, P("/"), {})), "ok");
-  EXPECT_EQ(kind(fs->glob(ctx, P("/"), "**", {})), "ok");
+  EXPECT_EQ(kind(fs->tree(ctx, P("/"), {})), "invalid_path");
+  int reported = 0;
+  GlobOptions options;
+  options.on_unreadable = [&](PathView) { ++reported; };
+  EXPECT_EQ(kind(fs->glob(ctx, P("/"), "**", options)), "ok");
+  EXPECT_EQ(reported, 1);
   EXPECT_THAT(grep("/", {.pattern = "needle c", .recursive = true}), ::testing::SizeIs(1));
 }
 

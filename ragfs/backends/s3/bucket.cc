@@ -4,14 +4,18 @@
 
 #include <charconv>
 
+#include "ragfs/backends/s3/encryption_headers.h"
+#include "ragfs/backends/s3/hierarchy.h"
+
 namespace ragfs::s3 {
 namespace {
 
-ObjectMeta meta_from(const HttpResponse& response, uint64_t size) {
+ObjectMeta meta_from(const HttpResponse& response, uint64_t size, const S3Config& config) {
   return {.size = size,
           .mtime_ns = parse_http_time(response.header("last-modified")),
           .etag = std::string(without_quotes(response.header("etag"))),
-          .write_ids = std::string(response.header(kWriteIdHeader))};
+          .write_ids = std::string(response.header(kWriteIdHeader)),
+          .kept_headers = headers_to_keep(response, config)};
 }
 
 }  // namespace
@@ -48,7 +52,7 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
   uint64_t size = 0;
   const auto [end, error] = std::from_chars(length.data(), length.data() + length.size(), size);
   if (error != std::errc()) return fail(ErrorCode::invalid_data, "s3 HEAD: the response has no valid Content-Length");
-  return meta_from(response->http, size);
+  return meta_from(response->http, size, config());
 }
 
 Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> response) const {
@@ -57,10 +61,11 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
   if (absent || response->is_stored_directory()) return std::nullopt;
-  if (response->status == 416) return Content{.meta = meta_from(response->http, 0)};  // the range is past the end
+  if (response->status == 416)
+    return Content{.meta = meta_from(response->http, 0, config())};  // the range is past the end
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
   Content content;
-  content.meta = meta_from(response->http, response->http.body.size());
+  content.meta = meta_from(response->http, response->http.body.size(), config());
   content.data = Bytes::from_string(std::move(response->http.body));
   return content;
 }
@@ -86,6 +91,27 @@ void Bucket::send_all(const Context& ctx, size_t count, const std::function<S3Re
   Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
   const Result<void> sent = group ? run_requests(*group, count, make_request, answer) : std::unexpected(group.error());
   for (size_t i = answered; i < count; ++i) on_response(i, std::unexpected(sent.error()));
+}
+
+std::vector<Result<void>> Bucket::prepare_copies(TrackedCall& call, std::vector<Copy>& copies) const {
+  std::vector<std::string> targets;
+  std::vector<size_t> unknown;
+  for (size_t i = 0; i < copies.size(); ++i) {
+    targets.push_back(copies[i].to);
+    if (!copies[i].kept_headers) unknown.push_back(i);
+  }
+  std::vector<Result<void>> results = prepare_keys(*this, call, targets);
+  const auto on_head = [&](size_t n, Result<S3Response> response) {
+    Copy& item = copies[unknown[n]];
+    const Result<std::optional<ObjectMeta>> source = parse_head(std::move(response));
+    if (source && *source) {
+      item.kept_headers = (*source)->kept_headers.value_or(Pairs());
+    } else {
+      results[unknown[n]] = source ? fail(ErrorCode::not_found, item.from) : std::unexpected(source.error());
+    }
+  };
+  send_all(call.ctx, unknown.size(), [&](size_t n) { return head_request(copies[unknown[n]].from); }, on_head);
+  return results;
 }
 
 Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {

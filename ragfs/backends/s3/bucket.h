@@ -39,6 +39,9 @@ struct ObjectMeta {
   std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if another program wrote it
   bool exact = true;      // false if mtime_ns was not read back from the store and is an estimate
   FileMeta file_meta() const;
+
+  std::string key = {};                    // set by the lookup of a path (key_lookup.h)
+  std::optional<Pairs> kept_headers = {};  // headers_to_keep(); a listing does not have them
 };
 
 // Preconditions and metadata of a PUT.
@@ -51,6 +54,7 @@ struct PutOptions {
   bool may_drop_condition = false;
   // If false, no HEAD reads the modification time back after the PUT, even with S3Config::confirm_writes.
   bool confirm = true;
+  Pairs kept_headers = {};  // of the object that is copied or partly rewritten
   bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
 
@@ -146,16 +150,17 @@ class Bucket {
     std::string from;
     std::string to;
     uint64_t size = 0;
-    std::string etag;  // of the source
+    std::string etag;                        // of the source
+    std::optional<Pairs> kept_headers = {};  // of the source; fetched with a HEAD if unset
   };
   enum class OnFailure : uint8_t { stop, keep_going };
   // Runs server-side copies in parallel and returns the metadata of each target, in input order. If the store
   // cannot copy, objects up to S3Config::max_single_copy_bytes are downloaded and uploaded one by one.
   // Errors: not_found (the source is missing); cancelled (skipped because another copy failed).
-  std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure on_failure) const;
+  std::vector<Result<ObjectMeta>> copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const;
 
  private:
-  S3Request copy_request(const std::string& from, const std::string& to) const;
+  S3Request copy_request(const std::string& from, const std::string& to, Pairs headers = {}) const;
   // Interprets the response to a delete. A missing key is a success. `target` is used in the error message.
   Result<void> check_delete(const Result<S3Response>& response, std::string_view target) const;
   // Appends the keys that were not deleted to `failed_keys`. Errors: not_supported if the store rejects DeleteObjects.
@@ -163,6 +168,8 @@ class Bucket {
                                  std::vector<FailedKey>& failed_keys) const;
   Result<void> remove_individually(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
                                    std::vector<FailedKey>& failed_keys) const;
+  // Checks the targets, and fills in Copy::kept_headers. Returns for each copy whether it can be sent.
+  std::vector<Result<void>> prepare_copies(TrackedCall& call, std::vector<Copy>& copies) const;
   Result<ObjectMeta> parse_copy(const Copy& copy, Result<S3Response> response) const;
   // A multipart upload of `count` parts. `part(i)` builds the request for part i, without its query string.
   struct Upload {

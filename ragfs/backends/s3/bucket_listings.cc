@@ -35,7 +35,9 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
     if (error.code == ErrorCode::not_found) error.code = ErrorCode::config;
     return std::unexpected(std::move(error));
   }
-  return parse_listing(response->http.body);
+  Result<ListingPage> page = parse_listing(response->http.body);
+  if (page) std::erase_if(page->objects, is_removed_marker);
+  return page;
 }
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
@@ -88,8 +90,8 @@ Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::
                                                  Result<S3Response> response) const {
   Result<ListingPage> first = parse_list(std::move(response));
   if (!first) return std::unexpected(std::move(first.error()));
-  if (first->objects.size() >= count) return std::move(first->objects);
   const bool hierarchical = is_hierarchical(*this, ctx, prefix, *first);
+  if (first->objects.size() >= count) return std::move(first->objects);
   // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
   // unless the page is a hierarchical store's listing without a delimiter.
   const bool is_complete = first->next.empty() && first->prefixes.empty() && (first->by_directory || !hierarchical);

@@ -10,6 +10,7 @@
 
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/encryption_headers.h"
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/outcome_checks.h"
 #include "ragfs/base/encoding.h"
@@ -32,7 +33,7 @@ std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
 }
 
 Pairs write_headers(const PutOptions& options, const std::string& write_ids) {
-  Pairs headers;
+  Pairs headers = options.kept_headers;
   headers.emplace_back("content-type",
                        options.content_type.empty() ? "application/octet-stream" : options.content_type);
   if (!write_ids.empty()) headers.emplace_back(kWriteIdHeader, write_ids);
@@ -64,6 +65,19 @@ std::string multipart_etag(const std::vector<std::string>& part_etags) {
   std::string digests;
   for (const std::string& etag : part_etags) digests += from_hex(etag).value_or(etag);
   return fmt::format("{}-{}", md5_hex(digests), part_etags.size());
+}
+
+// For an upload that replaces a server-side copy. `source` is the response to a GET or HEAD.
+PutOptions options_of_copy(const HttpResponse& source, const S3Config& config) {
+  PutOptions options{.content_type = std::string(source.header("content-type")),
+                     .kept_headers = headers_to_keep(source, config)};
+  for (const auto& [name, value] : source.headers) {
+    if ((name.starts_with("x-amz-meta-") && name != kWriteIdHeader) || name == "cache-control" ||
+        name == "content-disposition" || name == "content-encoding" || name == "content-language") {
+      options.kept_headers.emplace_back(name, value);
+    }
+  }
+  return options;
 }
 
 }  // namespace
@@ -270,17 +284,20 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
   if (!group) return std::unexpected(std::move(group.error()));
   const size_t head_id = group->start(head_request(key));
   const Result<S3Response> response = group->run(std::move(put));
-  const Result<std::optional<ObjectMeta>> file = parse_head(group->wait(head_id));
+  const Result<S3Response> head_response = group->wait(head_id);
+  const Result<std::optional<ObjectMeta>> file = parse_head(head_response);
   if (!response) return std::unexpected(response.error());
   const bool exists = response->status == 412;
   if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
   if (!exists && !response->ok()) return std::optional<bool>();
   // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
   if (!file) return std::unexpected(file.error());
-  if (!*file) return std::optional(true);
+  const bool may_be_hidden =  // see check_below_deleted_file()
+      head_response->is_delete_marker() && endpoint_->features.lists_below_deleted_files != Answer::yes;
+  if (!*file && !may_be_hidden) return std::optional(true);
   const Result<void> undone = check_delete(group->run(delete_request(key + "/", "")), key + "/");
   if (!undone) return std::unexpected(undone.error());
-  return std::optional(false);
+  return may_be_hidden ? std::optional<bool>() : std::optional(false);
 }
 
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
@@ -388,11 +405,12 @@ Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedO
   }
   if (Result<void> removed = remove_many(call, files, only_unchanged); !removed) return removed;
   std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
-  return remove_many(call, markers, /*only_unchanged=*/false);
+  if (Result<void> removed = remove_many(call, markers, /*only_unchanged=*/false); !removed) return removed;
+  return overwrite_undeletable_markers(*this, call, markers);
 }
 
-S3Request Bucket::copy_request(const std::string& from, const std::string& to) const {
-  S3Request request{.method = "PUT", .key = to, .body = "", .is_slow = true};
+S3Request Bucket::copy_request(const std::string& from, const std::string& to, Pairs headers) const {
+  S3Request request{.method = "PUT", .key = to, .headers = std::move(headers), .body = "", .is_slow = true};
   request.headers.emplace_back("x-amz-copy-source",
                                "/" + config().bucket + "/" + uri_encode(from, /*keep_slash=*/true));
   return request;
@@ -418,13 +436,9 @@ Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> respo
       .size = copy.size, .mtime_ns = stored->mtime_ns, .etag = std::move(stored->etag), .exact = stored->mtime_ns != 0};
 }
 
-std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vector<Copy>& copies,
-                                             OnFailure on_failure) const {
+std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const {
   std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
-  std::vector<std::string> targets;
-  for (const Copy& item : copies) targets.push_back(item.to);
-  // As in prepare_puts(), checks the targets on a hierarchical store.
-  const std::vector<Result<void>> prepared = prepare_keys(*this, call, targets);
+  const std::vector<Result<void>> prepared = prepare_copies(call, copies);
   const auto store_copies = [&] { return !endpoint_->features.lacks(StoreFeature::copy); };
   std::vector<size_t> small;
   for (size_t i = 0; i < copies.size(); ++i) {
@@ -444,7 +458,7 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vecto
     (void)run_requests(
         *group, small.size(),
         [&](size_t n) {
-          S3Request request = copy_request(copies[small[n]].from, copies[small[n]].to);
+          S3Request request = copy_request(copies[small[n]].from, copies[small[n]].to, *copies[small[n]].kept_headers);
           request.check_outcome = copy_check(*this, copies[small[n]]);
           return request;
         },
@@ -466,11 +480,11 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vecto
 
 Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {
   Result<S3Response> response = send(call.ctx, get_request(copy.from, 0, 0));
-  const std::string content_type(response ? response->http.header("content-type") : "");
+  const PutOptions options = response ? options_of_copy(response->http, config()) : PutOptions();
   const Result<std::optional<Content>> source = parse_get(std::move(response));
   if (!source) return std::unexpected(source.error());
   if (!*source) return fail(ErrorCode::not_found, copy.from);
-  const PutResult written = put(call, copy.to, (*source)->data.view(), {.content_type = content_type});
+  const PutResult written = put(call, copy.to, (*source)->data.view(), options);
   if (!written) return std::unexpected(written.error());
   if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
   return **written;
@@ -504,10 +518,10 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
     return request;
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
-  // Unlike a single copy, an upload does not inherit the content type.
+  // Unlike a single copy, an upload does not inherit the metadata.
   const Result<S3Response> source = send(call.ctx, head_request(copy.from));
   if (!source) return std::unexpected(source.error());
-  const PutOptions options{.content_type = std::string(source->ok() ? source->http.header("content-type") : "")};
+  const PutOptions options = source->ok() ? options_of_copy(source->http, config()) : PutOptions();
   std::vector<SentWrite> sent;
   Upload upload{copy.to, copy.size, parts, part};
   upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts

@@ -35,8 +35,13 @@ bool may_have_applied(const Error& error) {
 
 }  // namespace
 
-DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to)
-    : bucket_(bucket), call_(call), from_(std::move(from)), to_(std::move(to)) {
+DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
+                             std::vector<std::string> other_sources)
+    : bucket_(bucket),
+      call_(call),
+      from_(std::move(from)),
+      to_(std::move(to)),
+      other_sources_(std::move(other_sources)) {
   marker_name_ = fmt::format("{}move-{}", kReservedPrefix, sha256_hex(from_ + '\0' + to_).substr(0, 16));
   if (std::max(from_.size(), to_.size()) + marker_name_.size() > kMaxKeyBytes) marker_name_.clear();
 }
@@ -66,12 +71,25 @@ Result<void> DirectoryMove::remove_move_marker(const std::string& directory) con
 }
 
 Result<void> DirectoryMove::plan() {
-  const Result<std::vector<ListedObject>> objects = bucket_.objects_below(call_.ctx, from_);
+  std::unordered_set<std::string> targets;
+  for (const std::string& prefix : other_sources_) {
+    if (Result<void> planned = plan_prefix(prefix, targets); !planned) return planned;
+  }
+  return plan_prefix(from_, targets);
+}
+
+Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets) {
+  const Result<std::vector<ListedObject>> objects = bucket_.objects_below(call_.ctx, prefix);
   if (!objects) return std::unexpected(objects.error());
   for (const ListedObject& object : *objects) {
     moved_.emplace(object.key, object.etag);
     if (is_bookkeeping(object)) continue;
-    std::string key = to_ + object.key.substr(from_.size());
+    std::string key = to_ + object.key.substr(prefix.size());
+    if (!other_sources_.empty() && !targets.insert(key).second) {
+      if (is_directory_marker(object)) continue;
+      return fail(ErrorCode::already_exists,
+                  fmt::format("{} and another key have the same path; move that file separately first", object.key));
+    }
     if (key.size() > kMaxKeyBytes) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: a key below it would exceed S3's length limit", to_));
     }
@@ -239,12 +257,16 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
     return removed;
   // A modified file in the target is not our copy, so it does not make a rollback incomplete.
   if (status || prefix == to_) status = remove_move_marker(prefix);
-  if (status && remove_directory) status = drop_value(bucket_.remove(call_, prefix, ""));
+  if (status && remove_directory)
+    status = bucket_.remove_objects(call_, {ListedObject{prefix}}, /*only_unchanged=*/false);
   return status;
 }
 
 Result<void> DirectoryMove::remove_source(const std::vector<ListedObject>& extra) {
   Result<void> status = put_move_marker(to_, kCopiedMarker);
+  for (const std::string& prefix : other_sources_) {
+    if (status) status = remove_known(prefix, moved_);
+  }
   if (status) status = remove_known(from_, moved_);
   if (status) status = bucket_.remove_objects(call_, extra, /*only_unchanged=*/true);
   return status ? remove_move_marker(to_) : status;

@@ -17,6 +17,7 @@
 
 #include <string>
 #include <unordered_map>
+#include <unordered_set>
 #include <vector>
 
 #include "ragfs/backends/s3/bucket.h"
@@ -27,7 +28,9 @@ class DirectoryMove {
  public:
   // `from` and `to` are the keys of directories, so they end with '/'. `call` supplies the Context of the requests and
   // collects their ResultFlags, such as an unknown outcome. `bucket` and `call` must outlive this object.
-  DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to);
+  // `other_sources` are further spellings of `from` (key_lookup.h). They are moved with it, and have no move marker.
+  DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
+                std::vector<std::string> other_sources = {});
 
   // Whether an earlier move between the same directories was interrupted.
   Result<bool> is_unfinished() const;
@@ -47,6 +50,7 @@ class DirectoryMove {
 
   // Lists the source and fills moved_, copies_ and directory_markers_.
   Result<void> plan();
+  Result<void> plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets);
   // Creates copies_ and directory_markers_, and verifies them.
   Result<void> create_targets();
   // Checks with a listing that all of created_ exists, and that each copy has the expected size and ETag.
@@ -67,6 +71,7 @@ class DirectoryMove {
   TrackedCall& call_;
   const std::string from_;
   const std::string to_;
+  const std::vector<std::string> other_sources_;
   std::string marker_name_;  // empty if a marker's key would be too long; such a move cannot be resumed
   Etags moved_;              // the objects of the source
   Etags created_;            // the objects that may now exist in the target because of this call

@@ -2,11 +2,30 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
+
+#include "ragfs/backends/s3/encryption_headers.h"
 
 namespace ragfs::s3 {
 namespace {
 
 constexpr size_t kObjectsPerPage = 1000;
+constexpr size_t kPrefixesPerFlatPage = 16;  // one full page costs about as much as probing this many prefixes
+constexpr std::string_view kRemovedMarker = "ragfs: removed directory\n";
+constexpr std::string_view kRemovedMarkerEtag = "d0e4b5c04c741168162075ea2be39872";  // its MD5
+
+// Asks the store once. If it does not tell, versioning is assumed.
+bool may_be_versioned(const Bucket& bucket, const Context& ctx) {
+  StoreFeatures& features = bucket.endpoint().features;
+  if (!features.is_versioned && features.reveals_versioning == Answer::unknown) {
+    const Result<S3Response> response = bucket.send(ctx, {.query = {{"versioning", ""}}});
+    if (!response) return true;
+    const std::string& body = response->http.body;
+    if (body.contains(">Enabled</Status>") || body.contains(">Suspended</Status>")) features.is_versioned = true;
+    features.reveals_versioning = response->status == 403 ? Answer::no : Answer::yes;
+  }
+  return features.is_versioned || features.reveals_versioning == Answer::no;
+}
 
 // Returns all pages of a listing with a delimiter as one page.
 Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix) {
@@ -26,6 +45,7 @@ Result<void> refuse_directory_name(const Bucket& bucket, const Context& ctx, con
   const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
   if (!found) return std::unexpected(found.error());
   if (!found->empty()) return fail(ErrorCode::is_a_directory, prefix);
+  if (bucket.endpoint().features.is_versioned) return {};  // the store keeps versions under another name
   return fail(ErrorCode::would_block,
               prefix +
                   ": SeaweedFS has yet to clean up this removed directory, and would delete a file of the same "
@@ -44,6 +64,24 @@ std::vector<std::string> conflicting_keys(const std::string& key, size_t base_by
 
 }  // namespace
 
+void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response) {
+  StoreFeatures& features = endpoint.features;
+  endpoint.has_responded = true;
+  const std::string_view server = response.http.header("server");
+  if (server == "AmazonS3") features.is_aws = true;
+  if (server == "AmazonS3" || server.starts_with("MinIO") || server.starts_with("SeaweedFS")) {
+    Namespace unknown = Namespace::unknown;
+    features.key_namespace.compare_exchange_strong(
+        unknown, server.starts_with("SeaweedFS") ? Namespace::hierarchical : Namespace::flat);
+  }
+  if (!response.http.header("x-amz-version-id").empty()) features.is_versioned = true;
+  const bool stored_file = response.ok() && request.method == "PUT" && request.query.empty() && !request.body.empty() &&
+                           !request.key.ends_with('/');
+  if (stored_file && !endpoint.config.server_side_encryption.empty()) {
+    features.ignores_encryption = response.http.header(kEncryptionHeader).empty();
+  }
+}
+
 bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page) {
   std::atomic<Namespace>& known = bucket.endpoint().features.key_namespace;
   if (known != Namespace::unknown) return known == Namespace::hierarchical;
@@ -54,14 +92,18 @@ bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string
   const size_t slash = inner.rfind('/');
   if (slash == std::string::npos || slash == 0) return false;
   const Result<S3Response> response = bucket.send(ctx, Bucket::get_request(inner.substr(0, slash), 0, 0));
-  if (!response) return false;
+  if (!response || known != Namespace::unknown) return known == Namespace::hierarchical;
   // A denied GET proves nothing, even if a listing has turned its status into 404.
   if (response->status != response->http.status) return false;
   if (!response->ok() && error_of(*response, "GET", bucket.config()).code == ErrorCode::permission_denied) return false;
   // A flat store has no object under a directory's name. SeaweedFS returns an empty object without an ETag or, if the
-  // directory has a marker, an object with this content type.
-  const bool is_stored = response->is_stored_directory() ||
-                         (response->ok() && response->http.header("content-type") == "httpd/unix-directory");
+  // directory has a marker, an object that a HEAD does not find.
+  bool is_stored = response->is_stored_directory();
+  if (!is_stored && response->ok() && response->http.body.size() <= 1) {
+    const Result<std::optional<ObjectMeta>> object = bucket.head(ctx, inner.substr(0, slash));
+    if (!object) return false;
+    is_stored = !*object;
+  }
   // After an empty page, the directory may not exist at all, so a missing object does not prove that the store is flat.
   if (is_stored || has_entries) known = is_stored ? Namespace::hierarchical : Namespace::flat;
   return is_stored;
@@ -95,26 +137,75 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
   return {};
 }
 
-Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes) {
-  std::vector<std::string> kept;
-  const std::vector<Bucket::FirstObjects> found = bucket.first_objects(ctx, prefixes, 1);
-  for (size_t i = 0; i < prefixes.size(); ++i) {
-    // A directory that may not be listed is still an entry of its parent.
-    if (!found[i] && !is_denied(found[i])) return std::unexpected(found[i].error());
-    if (!found[i] || !found[i]->empty()) kept.push_back(prefixes[i]);
+Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, const std::string& parent,
+                                       std::vector<std::string>& prefixes) {
+  if (prefixes.empty() || bucket.endpoint().features.is_aws) return {};
+  if (!bucket.is_known_hierarchical() && !may_be_versioned(bucket, ctx)) return {};
+  std::set<std::string> unproven(prefixes.begin(), prefixes.end());
+  bool is_complete = false;
+  if (size_t pages = prefixes.size() / kPrefixesPerFlatPage; pages > 0 && !bucket.is_known_hierarchical()) {
+    // After an error, the remaining prefixes are probed.
+    (void)bucket.list(ctx, parent, /*by_directory=*/false, [&](ListingPage&& page) {
+      for (const ListedObject& object : page.objects) {
+        unproven.erase(object.key.substr(0, object.key.find('/', parent.size()) + 1));
+      }
+      is_complete = page.next.empty();
+      return --pages > 0 && !unproven.empty();
+    });
   }
-  prefixes = std::move(kept);
+  const std::vector<std::string> probed(is_complete ? unproven.end() : unproven.begin(), unproven.end());
+  const std::vector<Bucket::FirstObjects> found = bucket.first_objects(ctx, probed, 1);
+  for (size_t i = 0; i < probed.size(); ++i) {
+    // A directory that may not be listed is still an entry of its parent.
+    const bool is_unlistable = is_denied(found[i]) || probed[i].ends_with("//") || probed[i].ends_with("./");
+    if (!found[i] && !is_unlistable) return std::unexpected(found[i].error());
+    if (!found[i] || !found[i]->empty()) unproven.erase(probed[i]);
+  }
+  std::erase_if(prefixes, [&](const std::string& prefix) { return unproven.contains(prefix); });
   return {};
+}
+
+bool is_removed_marker(const ListedObject& object) {
+  return object.key.ends_with('/') && object.etag == kRemovedMarkerEtag;
+}
+
+Result<void> overwrite_undeletable_markers(const Bucket& bucket, TrackedCall& call,
+                                           std::span<const ListedObject> markers) {
+  if (markers.empty() || !bucket.is_known_hierarchical() || !may_be_versioned(bucket, call.ctx)) return {};
+  if (!bucket.endpoint().features.is_versioned) return {};
+  std::vector<Bucket::Put> puts;
+  for (const ListedObject& marker : markers) puts.push_back({marker.key, kRemovedMarker, {.confirm = false}});
+  for (const Bucket::PutResult& written : bucket.put_many(call, puts)) {
+    if (!written) return std::unexpected(written.error());
+  }
+  return {};
+}
+
+void hide_stored_directory(Endpoint& endpoint, RequestGroup& group, const std::string& key,
+                           Result<S3Response>& response) {
+  if (!response || response->status != 200 || key.ends_with('/')) return;
+  if (endpoint.features.key_namespace == Namespace::flat) return;
+  if (response->http.header("x-amz-version-id") != "null" || response->http.header("content-length") != "0") return;
+  if (!response->is_stored_directory()) {  // it has a marker, or is an empty file from before versioning
+    const Result<S3Response> listed = group.run(Bucket::list_request(key, /*by_directory=*/true, 2));
+    if (!listed) response = listed;
+    if (!listed || !listed->ok()) return;
+    const Result<ListingPage> page = parse_listing(listed->http.body);
+    if (!page || std::ranges::count(page->objects, key, &ListedObject::key) > 0) return;
+    if (std::ranges::count(page->prefixes, key + "/") == 0) return;
+  }
+  endpoint.features.key_namespace = Namespace::hierarchical;
+  response = S3Response{.status = 404};
 }
 
 std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys) {
   std::vector<Result<void>> results(keys.size());
   StoreFeatures& features = bucket.endpoint().features;
   const std::string& base = bucket.endpoint().key_base;
-  // The Server header of any response usually identifies the kind of store (namespace_of_server() in request_group.cc).
+  // The Server header of any response usually identifies the kind of store (see learn_from()).
   // If a response has arrived and the kind is still unknown, as behind a proxy, probe once per mount with a listing.
-  // Before the first response there is no probe, which saves requests on stores that identify themselves. A write that
-  // is the mount's first request is therefore not checked.
+  // Before the first response there is no probe, which saves requests on stores that identify themselves. KeyLookup
+  // checks such a write.
   const bool has_responded = bucket.endpoint().has_responded;
   if (has_responded && features.key_namespace == Namespace::unknown && !features.namespace_probed.exchange(true)) {
     const auto page = bucket.parse_list(bucket.send(call.ctx, Bucket::list_request(base, /*by_directory=*/true)));

@@ -6,6 +6,9 @@
 // - makes a PUT of the same name fail with status 500.
 // Besides, a PUT below a file turns that file into a directory. A PUT also creates its missing parent directories, and
 // that step is not atomic: it can erase the marker of a parent that another request has just written.
+//
+// With versioning, a leftover directory remains as long as old versions do, and MinIO lists such directories too.
+// SeaweedFS then also answers for a directory's name as if it were an empty file, and cannot delete a marker.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -15,6 +18,10 @@
 #include "ragfs/backends/s3/bucket.h"
 
 namespace ragfs::s3 {
+
+// Records in StoreFeatures what the headers of a response show. A proxy may replace the Server header, so that header
+// only saves requests.
+void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response);
 
 // Returns whether the store is hierarchical, and remembers the answer for the endpoint. While the answer is unknown,
 // this takes a directory from `page`, a listing of `prefix`, and sends one GET for its name without the final slash.
@@ -27,8 +34,19 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
                                  const Bucket::PageSink& on_page);
 
 // Removes from `prefixes` the common prefixes that have no key below them, so that a listing omits leftover
-// directories. Deletes nothing in the store.
-Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes);
+// directories. They are the children of `parent`. Deletes nothing in the store.
+Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, const std::string& parent,
+                                       std::vector<std::string>& prefixes);
+
+// Call after deleting the directory markers `markers`. If the store cannot delete them, this overwrites them with a
+// content that is_removed_marker() recognizes in a listing.
+Result<void> overwrite_undeletable_markers(const Bucket& bucket, TrackedCall& call,
+                                           std::span<const ListedObject> markers);
+bool is_removed_marker(const ListedObject& object);
+
+// Turns `response`, of a GET or HEAD of `key`, into status 404 if it describes a stored directory and no object.
+void hide_stored_directory(Endpoint& endpoint, RequestGroup& group, const std::string& key,
+                           Result<S3Response>& response);
 
 // Call before writing `keys`. Checks that each key can be written.
 // Returns one result per key. All are successful unless the store is known to be hierarchical.

@@ -2,7 +2,11 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <cerrno>
+
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
@@ -18,7 +22,38 @@ std::string_view without_slashes(std::string_view text) {
   return text;
 }
 
+// Replaces each `mark` that is followed by two hex digits with that byte.
+std::string unescaped(std::string_view text, char mark) {
+  std::string out;
+  out.reserve(text.size());
+  for (size_t at = 0; at < text.size(); ++at) {
+    const auto byte = text[at] == mark && at + 2 < text.size() ? from_hex(text.substr(at + 1, 2)) : std::nullopt;
+    out += byte ? byte->front() : text[at];
+    if (byte) at += 2;
+  }
+  return out;
+}
+
+// Whether a store or proxy could find the component ".." in `key`, if it decodes a URL twice or reads a backslash as a
+// slash.
+bool may_reach_parent(std::string_view key) {
+  if (key.find_first_of("%\\") == std::string_view::npos) return false;
+  std::string path = "/" + unescaped(key, '%') + "/";
+  std::ranges::replace(path, '\\', '/');
+  return path.contains("/../");
+}
+
 }  // namespace
+
+std::string unreadable_name(std::string_view key) {
+  constexpr size_t kMaxShownBytes = 64;
+  std::string_view shown = key.substr(key.rfind('/') + 1);
+  shown.remove_prefix(shown.size() - std::min(shown.size(), kMaxShownBytes));
+  std::string name = fmt::format("{}{:08x}-{}", kUnreadablePrefix, static_cast<uint32_t>(hash64(key)),
+                                 KeyCodec("", "\\").encode(shown));
+  std::erase(name, '\0');
+  return name;
+}
 
 KeyCodec::KeyCodec(std::string_view prefix, std::string_view encoded_chars) : encodes_(!encoded_chars.empty()) {
   if (const std::string_view trimmed = without_slashes(prefix); !trimmed.empty()) base_ = std::string(trimmed) + "/";
@@ -59,6 +94,18 @@ Result<std::string> KeyCodec::file_key(PathView path) const {
     return fail(ErrorCode::invalid_path,
                 fmt::format("{}: s3fs reserves names that start with {}", path.text(), kReservedPrefix));
   }
+  if (path.text().contains(fmt::format("/{}", kUnreadablePrefix))) {
+    return fail_client_safe(ErrorCode::permission_denied,
+                            fmt::format("{} stands for an S3 key that is not a valid path, or whose path belongs to "
+                                        "another key; rename it with an S3 client",
+                                        path.name()),
+                            EPERM);
+  }
+  if (may_reach_parent(std::string_view(key).substr(base_.size()))) {
+    return fail(ErrorCode::invalid_path, fmt::format("{}: an S3 store could read a part of this name as '..'; add "
+                                                     "'\\' and '%' to normalize_encoding_chars",
+                                                     path.text()));
+  }
   return key;
 }
 
@@ -70,24 +117,16 @@ Result<std::string> KeyCodec::directory_key(PathView path) const {
 }
 
 std::optional<std::string> KeyCodec::name(std::string_view component) const {
-  if (component.starts_with(kReservedPrefix)) return std::nullopt;
-  std::string name;
-  if (encodes_) {
-    name.reserve(component.size());
-    for (size_t at = 0; at < component.size(); ++at) {
-      if (is_escape(component, at)) {
-        name += *from_hex(component.substr(at + 1, 2));
-        at += 2;
-      } else {
-        name += component[at];
-      }
-    }
-  } else {
-    name = component;
+  if (component.starts_with(kReservedPrefix) || component.starts_with(kUnreadablePrefix)) return std::nullopt;
+  if (may_reach_parent(component)) return std::nullopt;
+  std::string name = encodes_ ? unescaped(component, '!') : std::string(component);
+  if (Path::join(PathView(), name) && encode(name) == component) return name;
+  // Each lookup of a missing name tries its literal spelling, so that must be harmless at every store.
+  const auto is_unsafe = [&](unsigned char c) { return encoded_[c] && (c == '\\' || (c < 0x20 && c != '\r')); };
+  if (!Path::join(PathView(), component) || !is_valid_utf8(component) || std::ranges::any_of(component, is_unsafe)) {
+    return std::nullopt;
   }
-  // The key is reachable only if encoding the name gives the same component again.
-  if (!Path::join(PathView(), name) || encode(name) != component) return std::nullopt;
-  return name;
+  return std::string(component);
 }
 
 }  // namespace ragfs::s3

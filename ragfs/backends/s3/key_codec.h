@@ -4,6 +4,9 @@
 // escaped as "!HH" (two upper-case hex digits). Also escaped are bytes that a key or an XML listing cannot hold
 // (control characters, invalid UTF-8) and any '!' that would be mistaken for an escape. If no characters are
 // configured, nothing is escaped.
+//
+// Other programs do not escape, so a component that is not the result of escaping is the literal spelling of its name.
+// See key_lookup.h.
 // Thread-safety: immutable.
 #pragma once
 
@@ -24,23 +27,37 @@ inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
 static_assert(kEpochRecordName.starts_with(kReservedPrefix));
 
+// Starts the name under which a listing shows a key that no path reaches. Any access to that name is denied, so
+// commands report the key instead of omitting it.
+inline constexpr std::string_view kUnreadablePrefix = "ragfs-s3-unreadable-";
+
+// Returns the name that stands for `key`, which has no final slash, in a listing.
+std::string unreadable_name(std::string_view key);
+
+// Orders the keys of one path. The fully escaped key is the longest, and so comes first.
+inline bool has_precedence(std::string_view a, std::string_view b) {
+  return a.size() != b.size() ? a.size() > b.size() : a < b;
+}
+
 class KeyCodec {
  public:
   KeyCodec(std::string_view prefix, std::string_view encoded_chars);
 
   // The common prefix of all keys of this mount: "" or "prefix/".
   const std::string& base() const { return base_; }
-  // Errors: invalid_path if the key exceeds kMaxKeyBytes, or if a name is reserved.
+  // Errors: invalid_path if the key exceeds kMaxKeyBytes, or if a name is reserved or could be read as "..";
+  // permission_denied for an unreadable_name().
   Result<std::string> file_key(PathView path) const;
   // The prefix of the keys below a directory; base() for the root. It is empty or ends with '/'.
   Result<std::string> directory_key(PathView path) const;
-  // Decodes one key component. Returns nullopt if no path maps to it: "", ".", "..", or a name that another program
-  // wrote with a different encoding.
+  // Decodes one key component. Returns nullopt if no path maps to it, as for "", "." and "..".
   std::optional<std::string> name(std::string_view component) const;
+  std::string encode(std::string_view text) const;
+  bool is_escaped(PathView path) const { return encode(path.text()).size() != path.text().size(); }
+  // Whether `text` is a name that is escaped, but that another program may have used in a key as it is.
+  bool has_literal_spelling(std::string_view text) const { return encode(text) != text && name(text) == text; }
 
  private:
-  std::string encode(std::string_view text) const;
-
   std::string base_;
   bool encodes_;
   std::array<bool, 256> encoded_{};

@@ -26,9 +26,17 @@ TEST(KeyCodec, NamesRoundTrip) {
 
 TEST(KeyCodec, RejectsComponentsWithoutAPath) {
   const KeyCodec codec("", "?#%+@");
-  EXPECT_EQ(codec.name("a+b"), std::nullopt) << "the name a+b is encoded as a!2Bb";
-  for (const std::string_view component : {"", ".", "..", "!2E!2E", "!2F"})
+  for (const std::string_view component : {"", ".", "..", "..\\b", "%2e%2E%2fb", "a\x01"})
     EXPECT_EQ(codec.name(component), std::nullopt);
+}
+
+TEST(KeyCodec, ReadsOtherComponentsLiterally) {
+  const KeyCodec codec("", "?#%+@");
+  for (const std::string_view component : {"a+b", "!2E!2E", "!2F", "a!2bb", "+!2B"}) {
+    EXPECT_EQ(codec.name(component), component);
+    EXPECT_TRUE(codec.has_literal_spelling(component));
+  }
+  EXPECT_FALSE(codec.has_literal_spelling("a!2Bb")) << "that key belongs to the name a+b";
 }
 
 TEST(KeyCodec, RejectsTooLongKeys) {

@@ -4,26 +4,27 @@
 
 namespace ragfs::s3 {
 
-// Returns the directory with this key. A new directory is also added to its ancestors.
-ListingBuilder& KeyTree::directory(std::string_view key) {
-  const auto it = directories_.find(std::string(key));
-  if (it != directories_.end()) return it->second;
-  if (key.size() > root_.size()) {
-    const std::string_view trimmed = key.substr(0, key.size() - 1);
-    const size_t slash = trimmed.rfind('/');
-    const size_t name_start = slash == std::string_view::npos ? 0 : slash + 1;
-    directory(trimmed.substr(0, name_start)).add_directory(trimmed.substr(name_start));
+ListingBuilder* KeyTree::directory(std::string_view prefix) {
+  if (const auto it = directories_.find(std::string(prefix)); it != directories_.end()) return &it->second;
+  std::string key = codec_.base();
+  for (size_t start = key.size();;) {
+    ListingBuilder* const entries =
+        key.starts_with(root_) ? &directories_.try_emplace(key, codec_).first->second : nullptr;
+    const size_t slash = prefix.find('/', start);
+    if (slash == std::string_view::npos) return entries;
+    if (entries != nullptr) entries->add_directory(prefix.substr(0, slash + 1));
+    const std::optional<std::string> name = codec_.name(prefix.substr(start, slash - start));
+    if (!name) return nullptr;
+    key += codec_.encode(*name) + "/";
+    start = slash + 1;
   }
-  return directories_.emplace(std::string(key), ListingBuilder(codec_)).first->second;
 }
 
 bool KeyTree::add(const std::vector<ListedObject>& objects) {
   for (const ListedObject& object : objects) {
-    const size_t slash = object.key.rfind('/');
-    const size_t name_start = slash == std::string::npos ? 0 : slash + 1;
-    ListingBuilder& entries = directory(std::string_view(object.key).substr(0, std::max(name_start, root_.size())));
+    ListingBuilder* const entries = directory(std::string_view(object.key).substr(0, object.key.rfind('/') + 1));
     // A key that ends in '/' is a directory marker. It creates its directory and adds no file.
-    if (name_start < object.key.size()) entries.add_file(std::string_view(object.key).substr(name_start), object);
+    if (entries != nullptr && !object.key.ends_with('/')) entries->add_file(object);
   }
   key_count_ += objects.size();
   if (!objects.empty()) last_key_ = objects.back().key;

@@ -34,10 +34,13 @@ class KeyTree {
   void extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit);
 
  private:
-  ListingBuilder& directory(std::string_view key);
-  // Keys arrive in order, so a directory is complete once a later key outside it has arrived.
+  // Returns the directory that `prefix` is a spelling of, or nullptr if no path reaches it. Adds it to its ancestors.
+  ListingBuilder* directory(std::string_view prefix);
+  // Keys arrive in order, so a directory is complete once a later key outside it has arrived. That does not hold
+  // for an escaped key, because another spelling may follow.
   bool is_complete(const std::string& directory) const {
-    return complete_ || (last_key_ > directory && !last_key_.starts_with(directory));
+    return complete_ || (directory.find('!', codec_.base().size()) == std::string::npos && last_key_ > directory &&
+                         !last_key_.starts_with(directory));
   }
 
   const KeyCodec& codec_;
@@ -45,7 +48,7 @@ class KeyTree {
   bool complete_ = false;
   size_t key_count_ = 0;
   std::string last_key_;
-  std::unordered_map<std::string, ListingBuilder> directories_;
+  std::unordered_map<std::string, ListingBuilder> directories_;  // by KeyCodec::directory_key()
 };
 
 }  // namespace ragfs::s3

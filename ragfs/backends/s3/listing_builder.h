@@ -3,7 +3,7 @@
 // Each name appears once. If a name is both an object and a prefix of other keys, it is listed as a directory. If that
 // object is not empty, S3FileSystem::stat() reports a file instead. The entry is then marked `aliased`, although no
 // link is involved, so that the cache does not answer stat() from the listing.
-// Keys that do not correspond to a valid path are skipped.
+// That object, and any other key that no path reaches, is listed under its unreadable_name().
 // Thread-safety: not thread-safe.
 #pragma once
 
@@ -24,39 +24,47 @@ class ListingBuilder {
  public:
   explicit ListingBuilder(const KeyCodec& codec) : codec_(codec) {}
 
-  // `component` is the last component of the key, still encoded.
-  void add_file(std::string_view component, const ListedObject& object) {
-    const auto name = codec_.name(component);
-    if (!name) return;
-    FileInfo info{*name, object.size, kDefaultFileMode, object.mtime_ns, FileKind::file};
+  void add_file(const ListedObject& object) {
+    FileInfo info{"", object.size, kDefaultFileMode, object.mtime_ns, FileKind::file};
     const ObjectMeta meta{.size = object.size, .mtime_ns = object.mtime_ns, .etag = object.etag};
     if (const std::string version = meta.file_meta().version; !version.empty()) info.version_hash = hash64(version);
-    add(std::move(info));
+    add(object.key, std::move(info));
   }
-  void add_directory(std::string_view component) {
-    const auto name = codec_.name(component);
-    if (name) add({*name, 0, kDefaultDirMode, 0, FileKind::directory});
+  // `prefix` ends with '/'.
+  void add_directory(std::string_view prefix) {
+    add(std::string(prefix.substr(0, prefix.size() - 1)), {"", 0, kDefaultDirMode, 0, FileKind::directory});
   }
   std::vector<FileInfo> build() && { return std::move(entries_); }
   const std::vector<FileInfo>& get() const { return entries_; }
 
  private:
-  void add(FileInfo info) {
-    const auto [it, inserted] = index_by_name_.emplace(info.name, entries_.size());
-    if (inserted) {
-      entries_.push_back(std::move(info));
-      return;
+  struct Origin {
+    size_t index;  // in entries_
+    std::string key;
+  };
+
+  void add(std::string key, FileInfo info) {
+    const std::string_view component = std::string_view(key).substr(key.rfind('/') + 1);
+    if (component.starts_with(kReservedPrefix)) return;
+    std::optional<std::string> name = codec_.name(component);
+    info.name = name ? *std::move(name) : unreadable_name(key);
+    const auto [it, inserted] = origins_.try_emplace(info.name, Origin{entries_.size(), key});
+    if (inserted) return entries_.push_back(std::move(info));
+    FileInfo& kept = entries_[it->second.index];
+    if (kept.kind == info.kind && (info.is_dir() || key == it->second.key)) return;
+    if (info.is_dir() || (!kept.is_dir() && has_precedence(key, it->second.key))) {
+      std::swap(kept, info);
+      std::swap(it->second.key, key);
     }
-    FileInfo& existing = entries_[it->second];
-    if (existing.kind == info.kind) return;
-    const uint64_t object_bytes = std::max(existing.size, info.size);  // a directory's size is 0
-    if (info.is_dir()) existing = std::move(info);
-    existing.aliased = object_bytes > 0;
+    if (kept.is_dir() && info.size == 0) return;  // some programs mark a directory in this way
+    kept.aliased = kept.is_dir();
+    info.name = unreadable_name(key);
+    entries_.push_back(std::move(info));
   }
 
   const KeyCodec& codec_;
   std::vector<FileInfo> entries_;
-  std::unordered_map<std::string, size_t> index_by_name_;
+  std::unordered_map<std::string, Origin> origins_;  // by name
 };
 
 }  // namespace ragfs::s3

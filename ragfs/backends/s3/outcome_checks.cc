@@ -110,7 +110,8 @@ OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions
   return [&bucket, key = std::move(key), options, id = std::string(newest_id(write_ids)),
           expected_etag = std::move(expected_etag)](RequestGroup& group, const Attempts& attempts) -> Outcome {
     const bool is_marker = key.ends_with('/');  // it has no ID, and it does not matter who has written it
-    if (is_marker && attempts.were_throttled) return std::nullopt;
+    // A hierarchical store also answers the HEAD of a marker that was never written, or was removed.
+    if (is_marker && (attempts.were_throttled || bucket.is_known_hierarchical())) return std::nullopt;
     const KeyState state = KeyState::read(bucket, group, key);
     if (!state.object) return outcome_without_reading(state, attempts);
     const std::optional<ObjectMeta>& current = *state.object;

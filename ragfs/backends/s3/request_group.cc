@@ -6,7 +6,10 @@
 #include <charconv>
 #include <deque>
 
+#include "ragfs/backends/s3/encryption_headers.h"
+#include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/backends/s3/key_probe.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
@@ -78,19 +81,6 @@ void remove_optional_feature(S3Request& request) {
   }
 }
 
-// Infers from the Server response header whether the store has real directories. A proxy may replace that header. The
-// namespace is then detected as described in hierarchy.h.
-Namespace namespace_of_server(std::string_view server) {
-  if (server.starts_with("SeaweedFS")) return Namespace::hierarchical;
-  return server == "AmazonS3" || server.starts_with("MinIO") ? Namespace::flat : Namespace::unknown;
-}
-
-// SeaweedFS reads a backslash as a slash, so the request would reach another path.
-bool has_backslash(const S3Request& request) {
-  const auto is_such_prefix = [](const auto& pair) { return pair.first == "prefix" && pair.second.contains('\\'); };
-  return request.key.contains('\\') || std::ranges::any_of(request.query, is_such_prefix);
-}
-
 // A server may ignore the Range header and send the whole object.
 void apply_ignored_range(const S3Request& request, S3Response& response) {
   if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
@@ -138,6 +128,8 @@ struct RequestGroup::PendingRequest {
   std::shared_ptr<const Credentials> signed_with;
   int attempt = 0;
   int stalled_attempts = 0;
+  int throttled_attempts = 0;  // those that do not count
+  int64_t throttled_since_ns = 0;
   bool auth_corrected = false;
   bool in_flight = false;
   Attempts attempts;
@@ -188,11 +180,11 @@ size_t RequestGroup::start(S3Request request) {
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);
-  if (endpoint_->features.key_namespace == Namespace::hierarchical && has_backslash(request)) {
-    pending->result =
-        fail(ErrorCode::invalid_path, fmt::format("s3 {}: this store cannot keep a backslash in a key; add it to "
-                                                  "normalize_encoding_chars",
-                                                  describe_request(request)));
+  if (Result<void> safe = check_backslashes(*endpoint_, *this, request); !safe) {
+    pending->result = std::unexpected(std::move(safe.error()));
+  }
+  if ((request.method == "PUT" && request.query.empty()) || has_name(request.query, "uploads")) {
+    add_encryption(endpoint_->config, request.headers);
   }
   pending->stalled_attempts = prior_stalls_;
   pending->request = std::move(request);
@@ -203,11 +195,36 @@ size_t RequestGroup::start(S3Request request) {
 }
 
 void RequestGroup::send_due() {
+  lacks_connection_ = false;
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (auto& [id, pending] : pending_) {
     if (in_flight_ >= max_parallel()) return;
-    if (pending->is_queued() && pending->due_ns <= now_ns) send(id, *pending);
+    if (!pending->is_queued() || pending->due_ns > now_ns) continue;
+    lacks_connection_ = !session_.try_reserve_connection(in_flight_);
+    if (lacks_connection_ || !take_turn(now_ns)) return;
+    send(id, *pending);
   }
+}
+
+bool RequestGroup::take_turn(int64_t now_ns) {
+  // Half of the remaining time is kept for the request itself.
+  if (turn_ns_ == 0) turn_ns_ = std::min(endpoint_->pacer.reserve(now_ns), now_ns + deadline_.remaining_ns() / 2);
+  if (turn_ns_ > now_ns) return false;
+  turn_ns_ = 0;
+  return true;
+}
+
+void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& response) {
+  if (response.status != 429 && response.status != 503) return endpoint_->pacer.on_accepted();
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  const int64_t refusing_since_ns = endpoint_->pacer.on_refused(pending.sent_ns, now_ns);
+  if (pending.throttled_since_ns == 0) pending.throttled_since_ns = refusing_since_ns;
+  // Any other 503 may also mean an outage, which should be reported soon. The response to a HEAD has no error code.
+  const bool is_rate_limit = response.status == 429 || pending.request.method == "HEAD" ||
+                             (response.error && response.error->code == "SlowDown");
+  const S3Config& config = endpoint_->config;
+  const int64_t limit_ms = is_rate_limit ? config.stall_timeout_ms * 3 : config.stall_timeout_ms / 4;
+  if (config.attempts > 1 && now_ns - pending.throttled_since_ns < limit_ms * kNsPerMs) ++pending.throttled_attempts;
 }
 
 void RequestGroup::send(size_t id, PendingRequest& pending) {
@@ -322,9 +339,9 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
 void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
   pending.last_error = error;
-  const int64_t wait_ms = std::max(backoff_ms(pending.attempt), min_delay_ms);
-  const bool exhausted =
-      pending.attempt >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
+  const int counted = pending.attempt - pending.throttled_attempts;
+  const int64_t wait_ms = std::max(backoff_ms(std::max(counted, std::min(pending.attempt, 5))), min_delay_ms);
+  const bool exhausted = counted >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
   if (exhausted || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
     error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
     pending.result = std::unexpected(std::move(error));
@@ -360,17 +377,14 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   S3Response response;
   response.status = http.status;
   response.http = std::move(http);
-  if (!endpoint_->has_responded.load()) endpoint_->has_responded = true;
-  if (std::atomic<Namespace>& known = endpoint_->features.key_namespace; known == Namespace::unknown) {
-    Namespace unknown = Namespace::unknown;
-    known.compare_exchange_strong(unknown, namespace_of_server(response.http.header("server")));
-  }
+  learn_from(*endpoint_, pending.request, response);
   if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
     response.error = parse_error(response.http.body);
   if (response.ok() && !response.error && pending.request.check_outcome && !proves_success(pending.request, response)) {
     response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
   }
   if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
+  adjust_pace(pending, response);
   if (is_transient(response.status, response.error)) {
     const bool busy = response.status == 429 || response.status == 503;
     ++(busy ? stats.throttled : stats.server_errors);
@@ -399,7 +413,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
 int64_t RequestGroup::next_due_ns() const {
   int64_t next_ns = deadline_.at_monotonic_ns();
   for (const auto& [id, pending] : pending_) {
-    if (pending->is_queued()) next_ns = std::min(next_ns, pending->due_ns);
+    if (pending->is_queued()) next_ns = std::min(next_ns, std::max(pending->due_ns, turn_ns_));
   }
   return next_ns;
 }
@@ -415,7 +429,7 @@ Result<void> RequestGroup::check_locks() {
 
 void RequestGroup::receive(const PendingRequest& awaited) {
   // At the concurrency limit, a due request cannot be sent until another one finishes.
-  const bool full = in_flight_ >= max_parallel();
+  const bool full = in_flight_ >= max_parallel() || lacks_connection_;
   Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
   if (awaited.needs_check) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns));
   if (locks_.intent_lock != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
@@ -488,6 +502,7 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
   if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
+  if (reads_object) hide_stored_directory(*endpoint_, *this, request.key, result);
   return result;
 }
 

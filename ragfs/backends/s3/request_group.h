@@ -23,12 +23,13 @@
 #include <string_view>
 #include <utility>
 
+#include "ragfs/backends/s3/pacer.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/backends/s3/s3_stats.h"
 #include "ragfs/backends/s3/s3_xml.h"
 #include "ragfs/backends/s3/store_features.h"
 #include "ragfs/clients/s3/credentials.h"
-#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/clients/s3/session_pool.h"
 #include "ragfs/fs/tracked_call.h"
 
 namespace ragfs::s3 {
@@ -47,6 +48,7 @@ struct Endpoint {
   std::atomic<bool> has_responded{false};  // an HTTP response has arrived, with any status
   StoreFeatures features;
   HttpSessionPool sessions;
+  Pacer pacer;
   S3Stats stats;
 };
 
@@ -79,6 +81,7 @@ struct S3Request {
   // The byte range of a GET, which `headers` must also request. range_bytes == 0 means up to the end.
   uint64_t range_offset = 0;
   uint64_t range_bytes = 0;
+  bool is_key_probe = false;  // sent by key_probe.h, and so exempt from its checks
 };
 
 struct S3Response {
@@ -93,6 +96,8 @@ struct S3Response {
   bool ok() const { return status >= 200 && status < 300; }
   // The store, or a proxy in front of it, does not implement the request or one of its headers.
   bool is_not_implemented() const;
+  // The key is missing, but the store has older versions of it.
+  bool is_delete_marker() const { return status == 404 && http.header("x-amz-delete-marker") == "true"; }
   // SeaweedFS responds to the GET of a directory's name with an empty body and an empty ETag.
   bool is_stored_directory() const { return status == 200 && http.body.empty() && http.header("etag") == "\"\""; }
 };
@@ -142,6 +147,10 @@ class RequestGroup {
   struct PendingRequest;
   RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session);
   void send_due();
+  // Whether the Pacer lets this group send a request now. Otherwise turn_ns_ is the time to ask again.
+  bool take_turn(int64_t now_ns);
+  // Informs the Pacer. For a limited time, a throttled attempt does not count against S3Config::attempts.
+  void adjust_pace(PendingRequest& pending, const S3Response& response);
   void send(size_t id, PendingRequest& pending);
   void finish(PendingRequest& pending, HttpResponse http);
   // After an authentication error, corrects the clock offset or reloads the credentials. Returns true if the request
@@ -172,6 +181,8 @@ class RequestGroup {
   HttpSessionPool::Lease session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;
+  int64_t turn_ns_ = 0;            // reserved with the Pacer; 0 if none is
+  bool lacks_connection_ = false;  // the process has none to spare, so a request in flight must finish first
   std::map<size_t, std::unique_ptr<PendingRequest>> pending_;
 };
 

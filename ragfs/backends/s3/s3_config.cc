@@ -40,6 +40,16 @@ Result<void> S3Config::validate() const {
     if (static_cast<unsigned char>(c) >= 0x80)
       return invalid_setting("normalize_encoding_chars", encoded_chars, "ASCII");
   }
+  const bool uses_kms = server_side_encryption == "aws:kms" || server_side_encryption == "aws:kms:dsse";
+  if (!uses_kms && !server_side_encryption.empty() && server_side_encryption != "AES256") {
+    return invalid_setting("server_side_encryption", server_side_encryption, "AES256, aws:kms or aws:kms:dsse");
+  }
+  if (!uses_kms && !sse_kms_key_id.empty()) {
+    return fail(ErrorCode::config, "s3fs sse_kms_key_id requires server_side_encryption: aws:kms");
+  }
+  if (std::ranges::any_of(sse_kms_key_id, [](unsigned char c) { return c <= ' '; })) {
+    return invalid_setting("sse_kms_key_id", sse_kms_key_id, "free of white space");
+  }
   if (connect_timeout_ms < 1) return invalid_setting("connect_timeout_ms", connect_timeout_ms, "at least 1");
   if (stall_timeout_ms < 1) return invalid_setting("stall_timeout_ms", stall_timeout_ms, "at least 1");
   if (attempts < 1 || attempts > 20) return invalid_setting("attempts", attempts, "1 to 20");

@@ -45,6 +45,9 @@ struct S3Config {
   // Send a HEAD after each PUT, because the PUT response lacks the modification time. Disabling this saves one request
   // per write, but the written data is then not cached.
   bool confirm_writes = true;
+  // The values of x-amz-server-side-encryption and its key ID for every new object. Empty: the bucket's default.
+  std::string server_side_encryption;
+  std::string sse_kms_key_id;
 
   int64_t connect_timeout_ms = 3'000;
   int64_t stall_timeout_ms = 20'000;            // an attempt fails after this long without any data transfer

@@ -32,8 +32,14 @@ FileInfo directory_info(PathView path) {
 }  // namespace
 
 Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& settings) {
-  if (auto valid = settings.validate(); !valid) return std::unexpected(std::move(valid.error()));
   S3Config config = settings;
+  // OpenViking's ov.conf and an s3:// URL cannot hold these settings.
+  const auto default_from = [](const char* variable, std::string& value) {
+    if (const char* const text = std::getenv(variable); text != nullptr && value.empty()) value = text;
+  };
+  if (config.server_side_encryption != "AES256") default_from("RAGFS_S3_SSE_KMS_KEY_ID", config.sse_kms_key_id);
+  default_from("RAGFS_S3_SERVER_SIDE_ENCRYPTION", config.server_side_encryption);
+  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
   const bool keys_given = !config.access_key_id.empty();
   const Result<AwsProfile> profile =
       read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); }, keys_given);
@@ -72,6 +78,9 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
 
 std::vector<std::string> S3FileSystem::warnings() const {
   std::vector<std::string> warnings;
+  if (bucket_.endpoint().features.ignores_encryption) {
+    warnings.emplace_back("the store does not confirm server_side_encryption, so objects may be stored unencrypted");
+  }
   const int64_t ahead_s = bucket_.endpoint().clock_offset_s.load();
   if (std::abs(ahead_s) >= kClockSkewWarningSeconds) {
     warnings.push_back(
@@ -107,7 +116,35 @@ Result<S3FileSystem::PathState> S3FileSystem::probe_directory(const Context& ctx
   if (!below) return std::unexpected(below.error());
   PathState state;
   state.add(*key, *below);
+  return with_literal_prefixes(ctx, path, std::move(state));
+}
+
+Result<S3FileSystem::PathState> S3FileSystem::with_literal_prefixes(const Context& ctx, PathView path,
+                                                                    PathState state) const {
+  Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
+  if (!prefixes) return std::unexpected(std::move(prefixes.error()));
+  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, *prefixes, 2);
+  for (size_t i = 0; i < below.size(); ++i) {
+    if (!below[i]) return std::unexpected(below[i].error());
+    state.add((*prefixes)[i], *below[i]);
+  }
+  state.literal_prefixes = *std::move(prefixes);
   return state;
+}
+
+Result<std::vector<ListedObject>> S3FileSystem::literal_subtree(const Context& ctx, PathView path) const {
+  const Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
+  if (!prefixes) return std::unexpected(prefixes.error());
+  const Result<std::vector<ObjectMeta>> files = keys_.literal_objects(ctx, path);
+  if (!files) return std::unexpected(files.error());
+  std::vector<ListedObject> objects;
+  for (const ObjectMeta& file : *files) objects.push_back({file.key, file.size, file.mtime_ns, file.etag});
+  for (const std::string& prefix : *prefixes) {
+    Result<std::vector<ListedObject>> below = bucket_.objects_below(ctx, prefix);
+    if (!below) return below;
+    std::ranges::move(*below, std::back_inserter(objects));
+  }
+  return objects;
 }
 
 Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView path) const {
@@ -136,7 +173,14 @@ Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView
   if (object) state.object = *object;
   if (below) state.add(directory, *below);
   state.is_unlisted = !below;
-  return state;
+  if (state.object) {
+    state.object->key = *key;
+  } else {
+    const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
+    if (!others) return std::unexpected(others.error());
+    if (!others->empty()) state.object = others->front();
+  }
+  return with_literal_prefixes(ctx, path, std::move(state));
 }
 
 Result<S3FileSystem::PathState> S3FileSystem::probe_target(const Context& ctx, PathView path) const {
@@ -169,9 +213,7 @@ Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path
 
 Result<FileInfo> S3FileSystem::stat(const Context& ctx, PathView path) {
   if (path.is_root()) return directory_info(path);
-  Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(std::move(key.error()));
-  const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, *std::move(key));
+  const Result<std::optional<ObjectMeta>> meta = keys_.head(ctx, path);
   if (is_denied(meta)) {  // a policy for "dir/*" does not cover the key "dir"
     const Result<PathState> state = probe_directory(ctx, path);
     if (state && !state->is_absent()) return directory_info(path);
@@ -213,6 +255,11 @@ std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::s
   };
   bucket_.send_all(ctx, paths.size(), [&](size_t i) { return Bucket::head_request((*keys)[i]); }, on_head);
 
+  std::erase_if(ambiguous, [&](size_t i) {
+    if (!codec_.is_escaped(paths[i])) return false;
+    infos[i] = stat(ctx, paths[i]);  // also tries the other spellings
+    return true;
+  });
   std::vector<std::string> directories;
   for (const size_t i : ambiguous) directories.push_back((*keys)[i] + "/");
   const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, directories, 1);
@@ -229,9 +276,7 @@ std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::s
 
 FlaggedResult<std::string> S3FileSystem::version(const Context& ctx, PathView path) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  const Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
-  const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, *key);
+  const Result<std::optional<ObjectMeta>> meta = keys_.head(ctx, path);
   if (!meta) return std::unexpected(meta.error());
   if (!*meta || (*meta)->size == 0) {
     if (Result<void> is_file = check_not_directory(ctx, path, meta->has_value()); !is_file) {
@@ -254,10 +299,20 @@ FlaggedResult<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint3
 
 Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  const Result<std::string> key = codec_.file_key(path);
+  Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
-  auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(*key, offset, size)));
+  const auto get = [&] { return bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(*key, offset, size))); };
+  auto content = get();
+  if (content && !*content) {
+    const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
+    if (!others) return std::unexpected(others.error());
+    if (!others->empty()) {
+      key = others->front().key;
+      content = get();
+    }
+  }
   if (!content) return std::unexpected(std::move(content.error()));
+  if (*content) (*content)->meta.key = *key;
   if (!*content || ((*content)->data.empty() && offset == 0)) {
     if (Result<void> is_file = check_not_directory(ctx, path, content->has_value()); !is_file) {
       if (is_denied(is_file)) return fail_at(ErrorCode::not_found, path);  // no object exists, so it is not a file
@@ -305,17 +360,14 @@ std::vector<Result<Bytes>> S3FileSystem::read_many(const Context& ctx, std::span
   return results;
 }
 
-FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, PathView path) {
-  const Result<std::string> key = codec_.directory_key(path);
-  if (!key) return std::unexpected(key.error());
-  ListingBuilder entries(codec_);
-  bool exists = path.is_root();
+Result<bool> S3FileSystem::list_prefix(const Context& ctx, const std::string& prefix, ListingBuilder& entries) const {
+  bool exists = false;
   std::vector<std::string> prefixes;
   bool is_too_large = false;
-  const Result<void> listed = bucket_.list(ctx, *key, true, [&](ListingPage&& page) {
+  const Result<void> listed = bucket_.list(ctx, prefix, true, [&](ListingPage&& page) {
     for (const ListedObject& object : page.objects) {
       exists = true;
-      if (object.key != *key) entries.add_file(std::string_view(object.key).substr(key->size()), object);
+      if (object.key != prefix) entries.add_file(object);
     }
     std::ranges::move(page.prefixes, std::back_inserter(prefixes));
     // A hierarchical store needs one more request per subdirectory, below.
@@ -324,18 +376,29 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
     return !is_too_large;
   });
   if (!listed) return std::unexpected(listed.error());
-  if (is_too_large) return fail_at(ErrorCode::too_large, path);
+  if (is_too_large) return fail(ErrorCode::too_large, prefix);
   // Some stores keep listing a directory after its last key was deleted (hierarchy.h).
-  if (bucket_.is_known_hierarchical()) {
-    const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefixes);
-    if (!dropped) return std::unexpected(dropped.error());
+  const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefix, prefixes);
+  if (!dropped) return std::unexpected(dropped.error());
+  for (const std::string& child : prefixes) {
+    if (child != prefix) entries.add_directory(child);
   }
-  for (const std::string& prefix : prefixes) {
-    entries.add_directory(std::string_view(prefix).substr(key->size(), prefix.size() - key->size() - 1));
+  return exists || !prefixes.empty();
+}
+
+FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, PathView path) {
+  const Result<std::vector<std::string>> prefixes = keys_.prefixes(ctx, path);
+  if (!prefixes) return std::unexpected(prefixes.error());
+  ListingBuilder entries(codec_);
+  bool exists = path.is_root();
+  for (const std::string& prefix : *prefixes) {
+    const Result<bool> found = list_prefix(ctx, prefix, entries);
+    if (!found && !(exists && is_denied(found) && prefix != prefixes->front())) return std::unexpected(found.error());
+    exists = exists || *found;
   }
-  if (exists || !prefixes.empty()) return std::move(entries).build();
+  if (exists) return std::move(entries).build();
   // No key has this prefix, so the path is not a directory. One HEAD decides which error to return.
-  const Result<std::optional<ObjectMeta>> file = bucket_.head(ctx, key->substr(0, key->size() - 1));
+  const Result<std::optional<ObjectMeta>> file = keys_.head(ctx, path);
   if (!file) return std::unexpected(file.error());
   return fail_at(*file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);
 }

@@ -1,7 +1,8 @@
 // S3FileSystem (s3fs): stores a directory tree as objects in a bucket, in the layout of upstream RAGFS.
 //
 // Each file is one object. A directory exists while it contains a key or has a marker object "dir/". Parent directories
-// are neither required nor created, so a write is one PUT (and one HEAD, see S3Config::confirm_writes).
+// are neither required nor created, so a write is one PUT. KeyLookup may check the path before it, and a HEAD may
+// follow it (S3Config::confirm_writes).
 //
 // Whole-file writes, copies and replaces are atomic for readers. A rename copies all objects, verifies the copies and
 // then deletes the source, so a failure loses no data, and a repeated rename finishes the work. Appends and partial
@@ -22,6 +23,7 @@
 
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/backends/s3/key_lookup.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/coordination/epoch_store.h"
 #include "ragfs/file_system.h"
@@ -32,6 +34,7 @@
 namespace ragfs::s3 {
 
 class KeyTree;
+class ListingBuilder;
 
 class S3FileSystem final : public FileSystem, public EpochStore, public KeyLister {
  public:
@@ -100,10 +103,11 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
   // Whether a path is an object, a directory, both or neither.
   struct PathState {
     std::optional<ObjectMeta> object;
-    bool marker = false;        // the object "path/" exists
-    bool has_children = false;  // other keys start with "path/"
-    bool has_reserved = false;  // one of those is an internal object of s3fs (kReservedPrefix)
-    bool is_unlisted = false;   // the object exists, but "path/" may not be listed
+    bool marker = false;                        // the object "path/" exists
+    bool has_children = false;                  // other keys start with "path/"
+    bool has_reserved = false;                  // one of those is an internal object of s3fs (kReservedPrefix)
+    bool is_unlisted = false;                   // the object exists, but "path/" may not be listed
+    std::vector<std::string> literal_prefixes;  // see KeyLookup; the flags above include their keys
     // Sets `marker`, `has_children` and `has_reserved` from the first objects of a listing of `directory_key`.
     void add(const std::string& directory_key, const std::vector<ListedObject>& first_objects);
     // Some programs mark a directory with an empty object of the same name.
@@ -125,6 +129,12 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
   Result<PathState> probe_move_target(const Context& ctx, PathView path, const PathState& source) const;
   // Like probe(), but checks only the directory's marker and children.
   Result<PathState> probe_directory(const Context& ctx, PathView path) const;
+  // Completes a probe of the escaped keys with the other spellings of the directory `path`.
+  Result<PathState> with_literal_prefixes(const Context& ctx, PathView path, PathState state) const;
+  // Adds the keys in `prefix` to `entries`. Returns whether there are any.
+  Result<bool> list_prefix(const Context& ctx, const std::string& prefix, ListingBuilder& entries) const;
+  // The objects at and below `path`, other than those of its escaped key.
+  Result<std::vector<ListedObject>> literal_subtree(const Context& ctx, PathView path) const;
   // Reads a byte range; `size == 0` reads to the end. Errors: not_found, is_a_directory.
   Result<Bucket::Content> fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const;
   // For a missing or empty object: succeeds only if the path is an empty file. Errors: not_found, is_a_directory;
@@ -133,6 +143,8 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
 
   // Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
   std::optional<Path> path_below(PathView root, std::string_view relative_key) const;
+  // Adds up to `max_requests` pages of each prefix of `root` to `tree`.
+  Result<void> load_tree(const Context& ctx, PathView root, size_t max_requests, KeyTree& tree) const;
   // Serves the listings of a walk from one recursive listing of `root`, which is stored in `tree` on first use. A
   // directory that `tree` lacks is listed separately. The arguments must outlive the result.
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
@@ -152,7 +164,7 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
                                      const ObjectMeta& old) const;
   // The caller holds the locks of both paths.
   Result<WriteResult> copy_locked(TrackedCall& call, PathView from, PathView to) const;
-  Result<WriteResult> copy_object(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
+  Result<WriteResult> copy_object(TrackedCall& call, PathView to, const ObjectMeta& source) const;
   // The caller has checked that the target is not a directory.
   Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
   // `resume`: finish an interrupted move. Otherwise the caller has checked that the target is missing or empty.
@@ -161,6 +173,7 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
 
   const Bucket bucket_;
   const KeyCodec codec_;
+  const KeyLookup keys_{bucket_, codec_};
   FileSystemTraits traits_;
   PathLockTable locks_;
 };

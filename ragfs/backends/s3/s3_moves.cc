@@ -2,9 +2,6 @@
 // copies and only then deletes the source.
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <map>
-
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/directory_move.h"
 #include "ragfs/backends/s3/s3_file_system.h"
@@ -19,13 +16,12 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
 
 }  // namespace
 
-Result<WriteResult> S3FileSystem::copy_object(TrackedCall& call, PathView from, PathView to,
-                                              const ObjectMeta& source) const {
-  const Result<std::string> from_key = codec_.file_key(from);
-  if (!from_key) return std::unexpected(from_key.error());
-  const Result<std::string> to_key = codec_.file_key(to);
+Result<WriteResult> S3FileSystem::copy_object(TrackedCall& call, PathView to, const ObjectMeta& source) const {
+  const Result<void> free = keys_.check_new(call.ctx, to, KeyLookup::NewEntry::probed_file);
+  if (!free) return std::unexpected(free.error());
+  const Result<std::string> to_key = keys_.key_to_write(call.ctx, to);
   if (!to_key) return std::unexpected(to_key.error());
-  const Bucket::Copy copy{*from_key, *to_key, source.size, source.etag};
+  const Bucket::Copy copy{source.key, *to_key, source.size, source.etag, source.kept_headers};
   return copy_result(bucket_.copy(call, {copy}, Bucket::OnFailure::stop).front());
 }
 
@@ -45,85 +41,11 @@ Result<WriteResult> S3FileSystem::copy_locked(TrackedCall& call, PathView from, 
   const Result<PathState> target = probe_target(call.ctx, to);
   if (!target) return std::unexpected(target.error());
   if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-  return copy_object(call, from, to, *source->object);
+  return copy_object(call, to, *source->object);
 }
 
-namespace {
-
-// The state of a copy's source and target before copying.
-struct CopyCheck {
-  Result<std::optional<ObjectMeta>> source;
-  bool target_has_no_children = false;  // no key exists below the target
-};
-
-// Part of a flat listing, starting after the lowest key of a batch.
-struct KeyRange {
-  std::map<std::string, ListedObject> objects;  // by key
-  bool is_complete = false;                     // the listing was read to its end
-
-  bool has_below(const std::string& key) const {
-    const auto it = objects.lower_bound(key + "/");
-    return it != objects.end() && it->first.starts_with(key + "/");
-  }
-};
-
-// Lists the key range of the sources or targets. The range may contain many unrelated keys, so this reads only as many
-// pages as the batch's own keys would fill.
-KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies,
-                        std::string Bucket::Copy::* key) {
-  constexpr size_t kMinKeysToList = 4;  // fewer keys are cheaper to check individually
-  KeyRange listed;
-  // A hierarchical store may end a flat listing early and still report it as complete (hierarchy.h).
-  if (copies.size() < kMinKeysToList || bucket.is_known_hierarchical()) return listed;
-  const auto [first, last] = std::ranges::minmax_element(copies, {}, key);
-  const std::string& lowest = (*first).*key;
-  const std::string common(lowest.begin(), std::ranges::mismatch(lowest, (*last).*key).in1);
-  size_t pages_left = copies.size() / 1000 + 1;  // S3 returns up to 1,000 keys per page
-  const auto on_page = [&](ListingPage&& page) {
-    for (ListedObject& object : page.objects) listed.objects.emplace(object.key, object);
-    listed.is_complete = page.next.empty();
-    return --pages_left > 0;
-  };
-  // Errors are ignored: keys missing from the result are checked individually, which reports the error.
-  (void)bucket.list(ctx, common.substr(0, common.rfind('/') + 1), false, on_page, lowest);
-  return listed;
-}
-
-// Returns one CopyCheck per copy. Uses two range listings, and one request for each key that they do not cover.
-std::vector<CopyCheck> check_copies(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies) {
-  const KeyRange sources = list_key_range(bucket, ctx, copies, &Bucket::Copy::from);
-  const KeyRange targets = list_key_range(bucket, ctx, copies, &Bucket::Copy::to);
-  std::vector<CopyCheck> checks(copies.size());
-  std::vector<size_t> unlisted_sources;
-  std::vector<size_t> unlisted_targets;
-  for (size_t i = 0; i < copies.size(); ++i) {
-    const auto it = sources.objects.find(copies[i].from);
-    if (it == sources.objects.end()) {
-      unlisted_sources.push_back(i);
-    } else {
-      checks[i].source = ObjectMeta{.size = it->second.size, .mtime_ns = it->second.mtime_ns, .etag = it->second.etag};
-    }
-    checks[i].target_has_no_children = targets.is_complete && !targets.has_below(copies[i].to);
-    if (!targets.is_complete) unlisted_targets.push_back(i);
-  }
-  bucket.send_all(
-      ctx, unlisted_sources.size(), [&](size_t n) { return Bucket::head_request(copies[unlisted_sources[n]].from); },
-      [&](size_t n, Result<S3Response> response) {
-        checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
-      });
-  std::vector<std::string> directories;
-  for (const size_t i : unlisted_targets) directories.push_back(copies[i].to + "/");
-  const std::vector<Bucket::FirstObjects> below = bucket.first_objects(ctx, directories, 1);
-  for (size_t n = 0; n < below.size(); ++n) {
-    checks[unlisted_targets[n]].target_has_no_children = below[n] && below[n]->empty();
-  }
-  return checks;
-}
-
-}  // namespace
-
-// Checks all sources and targets, then copies in parallel with one request per file. Items that may involve a directory
-// (a missing or empty source, or keys below the target) go through copy_locked().
+// Checks all sources and targets, then copies in parallel. A missing or empty source may be a directory or have another
+// spelling, so it goes through copy_locked().
 std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
     std::vector<PathLockRequest> locks;
@@ -131,7 +53,7 @@ std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std
     for (const CopyItem& item : items) {
       Result<std::string> from = codec_.file_key(item.from);
       Result<std::string> to = codec_.file_key(item.to);
-      if (!from || !to || item.from.is_root()) return FileSystem::copy_many(call.ctx, items);
+      if (!from || !to || item.from.is_root() || item.to.is_root()) return FileSystem::copy_many(call.ctx, items);
       locks.push_back({item.from, PathLockKind::shared});
       locks.push_back({item.to, PathLockKind::exact});
       copies.push_back({*std::move(from), *std::move(to)});
@@ -139,19 +61,24 @@ std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std
     if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
     const auto held = lock(call.ctx, locks);
     if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-    const std::vector<CopyCheck> checks = check_copies(bucket_, call.ctx, copies);
+    std::vector<Result<std::optional<ObjectMeta>>> sources(items.size());
+    bucket_.send_all(
+        call.ctx, items.size(), [&](size_t i) { return Bucket::head_request(copies[i].from); },
+        [&](size_t i, Result<S3Response> response) { sources[i] = bucket_.parse_head(std::move(response)); });
+    std::vector<PathView> targets;
+    for (const CopyItem& item : items) targets.push_back(item.to);
+    const std::vector<Result<void>> free = keys_.check_new(call.ctx, targets, KeyLookup::NewEntry::file);
+    const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, targets);
     std::vector<size_t> batched;
     std::vector<Bucket::Copy> batch;
     std::vector<Result<WriteResult>> results(items.size());
     for (size_t i = 0; i < items.size(); ++i) {
-      const auto& [source, target_has_no_children] = checks[i];
+      const Result<std::optional<ObjectMeta>>& source = sources[i];
       if (!source) {
         results[i] = std::unexpected(source.error());
-      } else if (target_has_no_children && *source && (*source)->size > 0) {
+      } else if (free[i] && keys[i] && *source && (*source)->size > 0) {
         batched.push_back(i);
-        batch.push_back(std::move(copies[i]));
-        batch.back().size = (*source)->size;
-        batch.back().etag = (*source)->etag;
+        batch.push_back({copies[i].from, *keys[i], (*source)->size, (*source)->etag, (*source)->kept_headers});
       } else {
         results[i] = copy_locked(call, items[i].from, items[i].to);
       }
@@ -215,10 +142,10 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
 }
 
 Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
-  const Result<WriteResult> copied = copy_object(call, from, to, source);
+  const Result<WriteResult> copied = copy_object(call, to, source);
   if (!copied) return std::unexpected(copied.error());
   // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
-  const std::string key = *codec_.file_key(from);
+  const std::string& key = source.key;
   const bool is_enforced = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
   const Result<std::optional<ObjectMeta>> now = is_enforced ? std::optional(source) : bucket_.head(call.ctx, key);
   Result<bool> removed = now ? Result<bool>(!*now) : std::unexpected(now.error());
@@ -241,11 +168,12 @@ Result<bool> S3FileSystem::is_unfinished_move(const Context& ctx, PathView from,
 
 Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
                                           const PathState& target, bool resume) const {
-  DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to));
+  if (Result<void> free = keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory); !free) return free;
+  DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
   if (Result<void> copied = resume ? move.copy_remaining() : move.copy(target.marker); !copied) return copied;
   // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
-  if (source.object) same_name.push_back({.key = *codec_.file_key(from), .etag = source.object->etag});
+  if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});
   const Result<void> removed = move.remove_source(same_name);
   if (removed) return {};
   return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}; repeat the move",

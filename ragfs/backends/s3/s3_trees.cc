@@ -14,6 +14,24 @@
 
 namespace ragfs::s3 {
 
+Result<void> S3FileSystem::load_tree(const Context& ctx, PathView root, size_t max_requests, KeyTree& tree) const {
+  const Result<std::vector<std::string>> prefixes = keys_.prefixes(ctx, root);
+  if (!prefixes) return std::unexpected(prefixes.error());
+  for (const std::string& prefix : *prefixes) {
+    size_t requests_left = max_requests;
+    bool complete = true;
+    const Result<void> listed = bucket_.list(ctx, prefix, /*by_directory=*/false, [&](ListingPage&& page) {
+      const bool more = tree.add(page.objects) && --requests_left > 0;
+      complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
+      return more;
+    });
+    // A policy may allow listings only with a delimiter. The directories are then listed one by one.
+    if (!listed || !complete) return is_denied(listed) ? Result<void>() : listed;
+  }
+  tree.finish();
+  return {};
+}
+
 // Returns a source that serves listings from `tree`, which is loaded on first use. It has no prefetch callback
 // (DirectorySource::upcoming). The arguments must outlive the source.
 DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree) {
@@ -23,14 +41,8 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
     if (!tree) {
       const Result<std::string> root_key = codec_.directory_key(root);
       if (!root_key) return std::unexpected(root_key.error());
-      tree.emplace(codec_, *root_key);
-      bool complete = true;
-      // A flat listing: `by_directory` is false.
-      const Result<void> listed =
-          bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return complete = tree->add(page.objects); });
-      // A policy may allow listings only with a delimiter. The directories are then listed one by one.
-      if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
-      if (listed && complete) tree->finish();
+      const Result<void> loaded = load_tree(ctx, root, SIZE_MAX, tree.emplace(codec_, *root_key));
+      if (!loaded) return std::unexpected(loaded.error());
     }
     // The tree lacks a directory if the flat listing was denied, stopped before the directory's end, or had no key in
     // it. read_dir() then lists the directory or reports the error.
@@ -45,15 +57,7 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   KeyTree tree(codec_, *key);
-  size_t requests_left = max_requests;
-  bool complete = true;
-  const Result<void> listed = bucket_.list(ctx, *key, /*by_directory=*/false, [&](ListingPage&& page) {
-    const bool more = tree.add(page.objects) && --requests_left > 0;
-    complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
-    return more;
-  });
-  if (!listed && !is_denied(listed)) return std::unexpected(listed.error());
-  if (listed && complete) tree.finish();
+  if (Result<void> loaded = load_tree(ctx, path, max_requests, tree); !loaded) return std::unexpected(loaded.error());
   std::vector<DirectoryListing> listings;
   tree.extract([&](std::string_view relative_key, std::vector<FileInfo> entries) {
     if (std::optional<Path> dir = path_below(path, relative_key))
@@ -124,7 +128,9 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
       if (Result<void> started = start_read_ahead(file); !started) return std::unexpected(std::move(started.error()));
     }
     const Result<std::string> key = codec_.file_key(file);
-    return key ? read_ahead->read(*key, offset, size) : std::unexpected(key.error());
+    Result<Bytes> data = key ? read_ahead->read(*key, offset, size) : std::unexpected(key.error());
+    const bool may_be_literal = !data && data.error().code == ErrorCode::not_found && codec_.is_escaped(file);
+    return may_be_literal ? read(ctx, file, offset, size) : data;
   };
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }

@@ -13,6 +13,7 @@
 #include <array>
 
 #include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/key_probe.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/coordination/intent_lock.h"
@@ -90,7 +91,7 @@ Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView pat
                                                  const ObjectMeta& old) const {
   PutOptions options = put_options(path);
   if (options.may_drop_condition && call.ctx.intent_lock != nullptr) {
-    const std::string key = *codec_.file_key(path);
+    const std::string& key = old.key;
     const Result<bool> needs_test = protect_conditional_write(bucket_, call.ctx, key, data.size());
     if (!needs_test) return std::unexpected(needs_test.error());
     if (*needs_test) {
@@ -105,7 +106,8 @@ Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView pat
   // Keep the IDs of earlier writes (kWriteIdHeader). A writer whose response was lost searches them for its own ID, to
   // learn whether its write took effect before this one.
   options.write_ids = old.write_ids;
-  return bucket_.put(call, *codec_.file_key(path), data, std::move(options));
+  options.kept_headers = old.kept_headers.value_or(Pairs());
+  return bucket_.put(call, old.key, data, std::move(options));
 }
 
 Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::vector<PathLockRequest>& requests) {
@@ -157,13 +159,16 @@ Result<WriteResult> S3FileSystem::write_from(const Context& ctx, PathView path, 
 Result<WriteResult> S3FileSystem::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag) {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
-  const Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
   const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
   if (!held) return std::unexpected(held.error());
+  const Result<std::string> key = keys_.key_to_write(call.ctx, path);
+  if (!key) return std::unexpected(key.error());
   if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
     const Result<std::string> exists = version(call.ctx, path);
     if (!exists) return std::unexpected(exists.error());
+  } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file); !free) {
+    const bool occupied = only_new && free.error().code == ErrorCode::is_a_directory;
+    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(free.error());
   }
   put.key = *key;
   put.options = put_options(path);
@@ -189,24 +194,31 @@ std::vector<Result<WriteResult>> S3FileSystem::write_many(const Context& ctx, st
       return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
     }
     std::vector<PathLockRequest> requests;
-    std::vector<Bucket::Put> puts;
+    std::vector<PathView> paths;
     for (const WriteItem& item : items) {
-      Result<std::string> key = codec_.file_key(item.path);
-      if (!key || item.path.is_root())
+      if (!codec_.file_key(item.path) || item.path.is_root())
         return FileSystem::write_many(call.ctx, items);  // one at a time, so that only the invalid paths fail
       requests.push_back({item.path, PathLockKind::exact});
-      puts.push_back({*std::move(key), item.data, put_options(item.path)});
+      paths.push_back(item.path);
     }
     const auto held = lock(call.ctx, requests);
     if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-    std::vector<Result<WriteResult>> results;
-    results.reserve(items.size());
-    for (const Bucket::PutResult& written : bucket_.put_many(call, puts)) {
-      if (written) {
-        results.push_back(result_of(items[results.size()].data.size(), **written));
+    const std::vector<Result<void>> free = keys_.check_new(call.ctx, paths, KeyLookup::NewEntry::file);
+    const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, paths);
+    std::vector<Result<WriteResult>> results(items.size());
+    std::vector<Bucket::Put> puts;
+    for (size_t i = 0; i < items.size(); ++i) {
+      if (free[i] && keys[i]) {
+        puts.push_back({*keys[i], items[i].data, put_options(paths[i])});
       } else {
-        results.push_back(std::unexpected(written.error()));
+        results[i] = std::unexpected(free[i] ? keys[i].error() : free[i].error());
       }
+    }
+    const std::vector<Bucket::PutResult> written = bucket_.put_many(call, puts);
+    for (size_t i = 0, next = 0; i < items.size(); ++i) {
+      if (!results[i]) continue;
+      const Bucket::PutResult& put = written[next++];
+      results[i] = put ? Result<WriteResult>(result_of(items[i].data.size(), **put)) : std::unexpected(put.error());
     }
     return results;
   });
@@ -281,7 +293,7 @@ FlaggedResult<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathVie
     if (!old && old.error().code == ErrorCode::not_found) return false;
     if (!old) return std::unexpected(old.error());
     if (old->data.view() != expected) return false;
-    return bucket_.remove(call, *codec_.file_key(path), old->meta.etag);
+    return bucket_.remove(call, old->meta.key, old->meta.etag);
   });
 }
 
@@ -294,7 +306,9 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     const std::string_view body = markers == MarkerMode::nonempty ? "\n" : "";
     const Result<std::string> key = codec_.file_key(path);
     const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
-    if (ctx.expects_absent && key && is_flat && markers != MarkerMode::none && !path.is_root()) {
+    const bool has_parent = ctx.expects_parent || path.parent().is_root();
+    if (ctx.expects_absent && has_parent && key && is_flat && markers != MarkerMode::none && !path.is_root()) {
+      if (Result<void> listable = check_store_names(bucket_.endpoint(), ctx, *key + "/"); !listable) return listable;
       const Result<std::optional<bool>> created = bucket_.put_marker_unless_file(call, *key, body);
       if (!created) return std::unexpected(created.error());
       if (*created) return **created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
@@ -302,6 +316,7 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     const Result<PathState> state = probe(call.ctx, path);
     if (!state) return std::unexpected(state.error());
     if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
+    if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory); !free) return free;
     if (markers == MarkerMode::none) return {};
     return drop_value(bucket_.put(call, *codec_.directory_key(path), body, {.confirm = false}));
   });
@@ -336,10 +351,20 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
         keys.push_back(object);
       }
     }
+    if (state->is_dir() && !state->literal_prefixes.empty()) {
+      const Result<std::vector<ListedObject>> others = literal_subtree(call.ctx, path);
+      if (!others) return std::unexpected(others.error());
+      for (const ListedObject& object : *others) {
+        const auto is_below = [&](const std::string& dir) { return object.key != dir && object.key.starts_with(dir); };
+        if (std::ranges::any_of(state->literal_prefixes, is_below))
+          return fail_at(ErrorCode::directory_not_empty, path);
+        if (object.key.ends_with('/')) keys.push_back(object);
+      }
+    }
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     // S3 allows a file "a" and a directory "a/" to coexist. If the file is not empty, only the file is removed. An
     // empty one counts as another marker of the directory (PathState::is_dir()), so both keys are removed.
-    if (state->object) keys.push_back({*codec_.file_key(path)});
+    if (state->object) keys.push_back({state->object->key});
     if (state->marker && state->is_dir()) keys.push_back({*codec_.directory_key(path)});
     return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);
   });
@@ -372,6 +397,9 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
       if (!objects) objects = std::vector<ListedObject>();
       if (!file && (objects->empty() || !is_denied(file))) return std::unexpected(file.error());
       if (file && *file) objects->push_back({file_key});
+      const Result<std::vector<ListedObject>> others = literal_subtree(call.ctx, path);
+      if (!others) return std::unexpected(others.error());
+      objects->insert(objects->end(), others->begin(), others->end());
       if (objects->empty()) return fail_at(ErrorCode::not_found, path);
     }
     // Other hosts hold leases on the record. That of a nested mount is deleted, or its directory would remain.

@@ -33,6 +33,8 @@ enum class Namespace : uint8_t {
   hierarchical,  // directories are stored too and outlive their last key, as at SeaweedFS; see hierarchy.h
 };
 
+enum class Answer : uint8_t { unknown, yes, no };
+
 class StoreFeatures {
  public:
   bool lacks(StoreFeature feature) const { return missing_[std::to_underlying(feature)].load(); }
@@ -48,6 +50,14 @@ class StoreFeatures {
   std::atomic<Namespace> key_namespace{Namespace::unknown};
   // A write has tried to determine key_namespace. That fails while the mount has no directory.
   std::atomic<bool> namespace_probed{false};
+  std::atomic<bool> is_aws{false};                          // lists no leftover directories, even with versioning
+  std::atomic<bool> is_versioned{false};                    // a response has shown that the bucket has versions
+  std::atomic<Answer> reveals_versioning{Answer::unknown};  // no: GetBucketVersioning is denied
+  std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
+  // The results of key_probe.h.
+  std::atomic<Answer> keeps_backslashes{Answer::unknown};
+  std::atomic<Answer> lists_all_directories{Answer::unknown};
+  std::atomic<Answer> lists_below_deleted_files{Answer::unknown};
 
  private:
   std::array<std::atomic<bool>, kStoreFeatureCount> missing_{};

@@ -8,10 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <iterator>
 #include <utility>
-
-#include "ragfs/base/interrupt.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -285,38 +282,6 @@ std::vector<HttpSession::Completion> HttpSession::wait(Deadline deadline) {
 
 void HttpSession::cancel_all() {
   while (!transfers_.empty()) release(transfers_.back()->easy);
-}
-
-Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
-  {
-    const MutexLock lock(mutex_);
-    while (in_use_ == max_sessions_) {
-      if (!wait_interruptibly(freed_, mutex_, deadline) && in_use_ == max_sessions_) {
-        return fail(ErrorCode::would_block,
-                    fmt::format("s3: timed out waiting for a session; {} calls are in progress", max_sessions_));
-      }
-    }
-    ++in_use_;
-    if (!free_.empty()) {
-      std::unique_ptr<HttpSession> session = std::move(free_.back().session);
-      free_.pop_back();
-      return Lease(*this, std::move(session));
-    }
-  }
-  return Lease(*this, std::make_unique<HttpSession>(limits_));
-}
-
-void HttpSessionPool::release(std::unique_ptr<HttpSession> session) {
-  session->cancel_all();
-  std::vector<IdleSession> expired;  // destroyed after the mutex is unlocked, because that closes sockets
-  const MutexLock lock(mutex_);
-  const int64_t now_ns = clock_.monotonic_ns();
-  const auto first_kept = std::ranges::lower_bound(free_, now_ns, {}, &IdleSession::expires_ns);
-  std::move(free_.begin(), first_kept, std::back_inserter(expired));
-  free_.erase(free_.begin(), first_kept);
-  free_.push_back({std::move(session), now_ns + kMaxIdleMs * 1'000'000});
-  --in_use_;
-  freed_.notify_one();
 }
 
 }  // namespace ragfs::s3

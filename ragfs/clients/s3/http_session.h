@@ -1,9 +1,8 @@
 // HttpSession: runs concurrent HTTP requests over persistent connections, using libcurl's multi interface.
-// HttpSessionPool: lends the sessions of one mount to callers.
 //
 // There is no background thread; transfers progress only while the caller is in wait(). Signing and retries are in
 // backends/s3/request_group.h.
-// Thread-safety: a session is used by one thread at a time. The pool may be used from any thread.
+// Thread-safety: a session is used by one thread at a time.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +13,6 @@
 #include <vector>
 
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/sync.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/clock.h"
 #include "ragfs/context.h"
@@ -88,57 +86,6 @@ class HttpSession {
   std::vector<void*> idle_;  // CURL handles kept for reuse
   std::vector<std::unique_ptr<Transfer>> transfers_;
   std::map<int, ForkGuard> socket_guards_;  // by descriptor
-};
-
-class HttpSessionPool {
- public:
-  // A session that was idle for longer is closed when the next lease ends, so that a burst does not hold descriptors
-  // forever. libcurl would not reuse its connections anyway (CURLOPT_MAXAGE_CONN is 118 s).
-  static constexpr int64_t kMaxIdleMs = 120'000;
-
-  // Lends at most `max_sessions` sessions at a time. A child of fork() starts with an empty pool: abandon()
-  // resets the members without destroying the sessions, whose connections still belong to the parent.
-  // `clock` must outlive the pool.
-  HttpSessionPool(HttpLimits limits, size_t max_sessions, const Clock& clock = Clock::system())
-      : limits_(std::move(limits)),
-        max_sessions_(max_sessions),
-        clock_(clock),
-        fork_guard_([this] { abandon(&mutex_, &freed_, &in_use_, &free_); }) {}
-
-  class Lease {
-   public:
-    Lease(HttpSessionPool& pool, std::unique_ptr<HttpSession> session) : pool_(&pool), session_(std::move(session)) {}
-    Lease(Lease&& other) noexcept = default;
-    Lease& operator=(Lease&&) = delete;
-    ~Lease() {
-      if (session_) pool_->release(std::move(session_));
-    }
-    HttpSession* operator->() const { return session_.get(); }
-
-   private:
-    HttpSessionPool* pool_;
-    std::unique_ptr<HttpSession> session_;
-  };
-  // Waits for a free session. Errors: would_block if the deadline passes first.
-  Result<Lease> acquire(Deadline deadline);
-
- private:
-  struct IdleSession {
-    std::unique_ptr<HttpSession> session;
-    int64_t expires_ns = 0;
-  };
-
-  void release(std::unique_ptr<HttpSession> session);
-
-  const HttpLimits limits_;
-  const size_t max_sessions_;
-  const Clock& clock_;
-  Mutex mutex_;
-  CondVar freed_;
-  size_t in_use_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // Used as a stack, because the most recently used session is the most likely to have open connections.
-  std::vector<IdleSession> free_ RAGFS_GUARDED_BY(mutex_);
-  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::s3

@@ -1,0 +1,62 @@
+// Pacer: spaces the requests of one mount while the store throttles them (status 429 or 503).
+//
+// The interval between requests is zero until the first refusal. A refusal lengthens it by half, and any other response
+// shortens it by an eighth. The rate therefore settles where the store refuses about a quarter of the requests, and
+// returns to full speed within 40 responses. Refusals of requests that were sent before the last increase do not count
+// again, so a burst is one signal. Times are monotonic.
+// Thread-safety: may be used from any thread. A race can lose one adjustment, which is harmless.
+#pragma once
+
+#include <algorithm>
+#include <atomic>
+#include <cstdint>
+
+#include "ragfs/clock.h"
+
+namespace ragfs::s3 {
+
+class Pacer {
+ public:
+  // Returns the time at which the caller may send one request.
+  int64_t reserve(int64_t now_ns) {
+    const int64_t interval_ns = interval_ns_;
+    if (interval_ns < kNsPerMs) return now_ns;
+    for (int64_t next_ns = next_ns_;;) {
+      const int64_t turn_ns = std::clamp(next_ns, now_ns, now_ns + kMaxWaitNs);
+      if (next_ns_.compare_exchange_weak(next_ns, turn_ns + interval_ns)) return turn_ns;
+    }
+  }
+
+  void on_accepted() {
+    if (const int64_t interval_ns = interval_ns_; interval_ns >= kNsPerMs) {
+      interval_ns_ = interval_ns - interval_ns / 8;
+      refusing_since_ns_ = 0;
+    }
+  }
+
+  // Returns the time since which the store has refused every request.
+  int64_t on_refused(int64_t sent_ns, int64_t now_ns) {
+    const int64_t increased_ns = increased_ns_;
+    if (sent_ns >= increased_ns || interval_ns_ < kNsPerMs) {
+      interval_ns_ = std::clamp(interval_ns_ * 3 / 2, kFirstIntervalNs, kMaxIntervalNs);
+      increased_ns_ = now_ns;
+    }
+    const int64_t since_ns = refusing_since_ns_;
+    const bool was_idle = now_ns - increased_ns > 2 * kMaxWaitNs;
+    if (since_ns != 0 && !was_idle) return since_ns;
+    refusing_since_ns_ = now_ns;
+    return now_ns;
+  }
+
+ private:
+  static constexpr int64_t kFirstIntervalNs = 4 * kNsPerMs;
+  static constexpr int64_t kMaxIntervalNs = 200 * kNsPerMs;  // below that rate, the backoff of each request applies
+  static constexpr int64_t kMaxWaitNs = 5 * kNsPerSec;
+
+  std::atomic<int64_t> interval_ns_{0};
+  std::atomic<int64_t> next_ns_{0};
+  std::atomic<int64_t> increased_ns_{0};
+  std::atomic<int64_t> refusing_since_ns_{0};  // 0 if the last request was accepted
+};
+
+}  // namespace ragfs::s3

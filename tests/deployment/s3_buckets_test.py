@@ -1,0 +1,138 @@
+"""s3fs on buckets with a rate limit, versioning or mandatory encryption, and within the limit on descriptors."""
+
+import concurrent.futures
+import itertools
+import threading
+import time
+
+import pytest
+
+from deployed import PERMISSION_DENIED, errors, ragfs, read_files, succeeds
+from ragfs_server import Server
+from s3_deployed import DENIED, Request, cli, endpoint, module_calls, objects_below, put_objects, send, use_keys
+from s3_stores_test import below, seaweedfs, without  # noqa: F401: seaweedfs is a fixture
+from s3_test import KMS_KEY, minio  # noqa: F401: minio is a fixture
+
+pytestmark = pytest.mark.integration
+
+SLOW_DOWN = (503, {}, b"<Error><Code>SlowDown</Code></Error>")
+SSE = "x-amz-server-side-encryption"
+
+
+@pytest.fixture(autouse=True)
+def root_key(monkeypatch):
+    use_keys(monkeypatch)
+
+
+class RateLimit:
+    """A proxy's handler that accepts 30 requests in each second."""
+
+    def __init__(self, store: str):
+        self.store, self.counters = store, {}
+
+    def __call__(self, request):
+        counter = self.counters.setdefault(int(time.monotonic()), itertools.count())
+        return send(self.store, request) if next(counter) < 30 else SLOW_DOWN
+
+
+def test_commands_finish_under_a_rate_limit(minio, tmp_path):
+    files = {f"d{i % 4}/{i}": "text" for i in range(70)}
+    put_objects(minio, below("p/from", files))
+    with endpoint(RateLimit(minio)) as url:
+        options = cli(tmp_path, url, "p", attempts=2)
+        assert len(succeeds(*options, "grep", "text", "/local").splitlines()) == len(files)
+        succeeds(*options, "mv", "/local/from", "/local/to")
+        succeeds(*options, "export", "/local/to", tmp_path / "out")
+    assert read_files(tmp_path / "out") == files and objects_below(minio, "p/") == below("to", files)
+
+
+def test_endless_throttling_ends_in_an_error(minio, tmp_path):
+    with endpoint(lambda request: SLOW_DOWN if request.path.endswith("/f") else send(minio, request)) as url:
+        for options in ([*cli(tmp_path, url, "p", stall_timeout_ms=600_000), "--timeout", "1"],
+                        cli(tmp_path, url, "p", stall_timeout_ms=500, attempts=2)):
+            put_objects(minio, {"p/f": "x"})
+            assert ragfs(*options, "--json", "cat", "/local/f").returncode > 1
+
+
+def check_versioned_bucket(store: str, tmp_path) -> None:
+    enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    assert send(store, Request("PUT", "/tree", {"versioning": ""}, {}, enabled))[0] == 200
+    kept = {f"k{i}/f": "k" for i in range(16)}
+    with endpoint(lambda request: DENIED if "versioning" in request.query else send(store, request)) as proxy:
+        for prefix, url in (("direct", store), ("proxied", proxy)):
+            results, _ = module_calls(url, prefix, [
+                ["write", "/local/a/b/c/f", "x"], ["write", "/local/gone/d/f", "x"], ["mkdir", "/local/again"],
+                ["rm", "/local/gone", True], ["rm", "/local/again"], ["mkdir", "/local/again"],
+                ["mv", "/local/a/b", "/local/a/moved"], ["ls", "/local"]])
+            assert not errors(results), results
+            assert {entry["name"] for entry in results[-1] if entry["isDir"]} == {"a", "again"}
+            put_objects(store, below(prefix, kept))
+            succeeds(*cli(tmp_path, url, prefix), "export", "/local", tmp_path / prefix)
+            assert read_files(tmp_path / prefix) == {"a/moved/c/f": "x", **kept}
+            assert not (tmp_path / prefix / "gone").exists() and not (tmp_path / prefix / "a/b").exists()
+
+
+def test_versioning_at_minio(minio, tmp_path):
+    check_versioned_bucket(minio, tmp_path)
+    results, _ = module_calls(minio, "p", [["write", "/local/f", "x"], ["rm", "/local/f"], ["ls", "/local"],
+                                           ["mkdir", "/local/f"], ["write", "/local/f/hidden", "x"]])
+    assert all("versions of a deleted file" in result["message"] for result in results[-2:]), results
+    assert objects_below(minio, "p/") == {"backend_meta.json": ""}
+
+
+def test_versioning_at_seaweedfs(seaweedfs, tmp_path):
+    check_versioned_bucket(seaweedfs, tmp_path)
+
+
+def test_parallel_moves_stay_within_the_descriptor_limit(minio):
+    moves, limit = 16, 256  # without a bound, each move takes 18 descriptors
+    files = {f"{move}/{i}": "x" for move in range(moves) for i in range(16)}
+    put_objects(minio, below("p/from", files))
+    copying, all_copying, open_files = set(), threading.Event(), []
+
+    def store(request):
+        if "x-amz-copy-source" in request.headers:
+            copying.add(request.path.split("/")[-2])
+            if len(copying) == moves:
+                all_copying.set()
+            all_copying.wait(15)
+            open_files.append(served.open_files())
+        return send(minio, request)
+
+    with endpoint(store) as url:
+        mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
+        with Server(mounts=mount, server="worker_threads: 32", prefix=["prlimit", f"--nofile={limit}"]) as served:
+            def move(i: int) -> int:
+                return served.json("POST", f"/api/v1/rename?path=/s3/from/{i}", {"newPath": f"/s3/to/{i}"})[0]
+
+            with concurrent.futures.ThreadPoolExecutor(moves) as pool:
+                assert set(pool.map(move, range(moves))) == {200}
+    assert max(open_files) < limit * 3 // 4 and objects_below(minio, "p/") == below("to", files)
+
+
+def test_encryption_is_requested_for_every_new_object(minio, tmp_path, monkeypatch):
+    denied = []
+
+    def policy(request):
+        creates = "uploads" in request.query or (request.method == "PUT" and not request.query)
+        if creates == (SSE in request.headers):
+            return send(minio, request)
+        denied.append(request.path)
+        return DENIED
+
+    with endpoint(policy) as url:
+        options = cli(tmp_path, url, "p", "filesystem", server_side_encryption="aws:kms", sse_kms_key_id=KMS_KEY,
+                      part_bytes="5MiB")
+        succeeds(*options, "mkdir", "/local/d")
+        succeeds(*options, "write", "/local/d/large", stdin="x" * (6 << 20))
+        succeeds(*options, "mv", "/local/d", "/local/e")
+        assert "unencrypted" not in succeeds(*options, "doctor")
+        assert not errors(module_calls(url, "p", [["write", "/local/m/f", "x"]], server_side_encryption="AES256")[0])
+        assert denied == []
+        assert ragfs(*cli(tmp_path, url, "p"), "write", "/local/f", "x").returncode == PERMISSION_DENIED
+        monkeypatch.setenv("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "AES256")
+        succeeds(*cli(tmp_path, url, "p"), "write", "/local/f", "x")
+    for key, kind in (("e/large", "aws:kms"), ("m/f", "AES256"), ("f", "AES256")):
+        assert send(minio, Request("HEAD", f"/tree/p/{key}", {}, {}))[1][SSE] == kind
+    with endpoint(without(minio, (SSE,), ignore=True)) as url:
+        assert "unencrypted" in ragfs(*cli(tmp_path, url, "p"), "doctor").stdout
