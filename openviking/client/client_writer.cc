@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -59,6 +60,9 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
+  if (is_guard_path(location.in_mount()) && !data.empty()) {
+    return std::unexpected(to_client_error(fail_reserved(location.path).error(), "", ClientOp::other));
+  }
   auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   auto written = with_parents(ctx, location, [&] {
@@ -84,7 +88,9 @@ ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view pat
 }
 
 ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& location) {
-  if (is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
+  if (is_lock_file_name(location.path.name()) || is_reserved_path(location.in_mount().parent())) {
+    return reject_lock_file(location.in_mount());
+  }
   auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
   if (!guard) return std::unexpected(std::move(guard.error()));
   FileSystem& fs = *location.mount.file_system;
@@ -221,7 +227,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
 ClientResult<void> ClientWriter::chmod(const Context& ctx, std::string_view path, uint32_t mode) {
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) return resolved;
-  return to_client_result(location.mount.file_system->chmod(ctx, location.in_mount(), mode), location, ClientOp::other);
+  return to_client_result(table_.chmod(ctx, location.path, mode), location, ClientOp::other);
 }
 
 ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context& ctx, std::string_view path,

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::openviking {
@@ -111,6 +112,11 @@ ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, Reso
   if (!mount) return std::unexpected(to_client_error(mount.error(), "", ClientOp::other));
   location.mount = std::move(*mount);
   if (writes && is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
+  // Like upstream, this accepts the names of multi-write metadata. ClientWriter::write() protects the guard file.
+  const PathView directory = op == ClientOp::mkdir ? location.in_mount() : location.in_mount().parent();
+  if (writes && op != ClientOp::remove && is_reserved_path(directory)) {
+    return std::unexpected(to_client_error(fail_reserved(location.path).error(), "", ClientOp::other));
+  }
   return {};
 }
 

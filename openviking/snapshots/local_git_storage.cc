@@ -8,7 +8,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <string.h>
-#include <sys/file.h>
 
 #include <chrono>
 #include <filesystem>
@@ -17,6 +16,7 @@
 
 #include "openviking/snapshots/git_storage.h"
 #include "openviking/snapshots/libgit2.h"
+#include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
@@ -50,11 +50,11 @@ int create_parent_directories(const std::string& path) {
 }
 
 // Polls, because flock(2) has no timeout.
-int lock_exclusively(int fd) {
+int lock_exclusively(WriteOnlyLock& lock) {
   constexpr int64_t kLockTimeoutMs = 60'000;
   const Deadline deadline = Deadline::in_ms(kLockTimeoutMs);
-  while (::flock(fd, LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK) return -errno;
+  while (const int error = lock.try_lock()) {
+    if (error != -EAGAIN) return error;
     if (deadline.expired() || should_abandon_wait()) return -ETIMEDOUT;
     std::this_thread::sleep_for(std::chrono::milliseconds(2));
   }
@@ -129,21 +129,17 @@ class LocalGitStorage final : public GitStorage {
     if (const int error = create_parent_directories(path); error < 0) {
       return ref_store_error(describe_errno(path, error));
     }
-    // An flock on the directory serializes the updates. The kernel releases it if the process dies.
-    ForkGuard lock_guard;  // outlives `lock`, because a child of fork() that inherited the lock would never release it
-    // fork() is deferred until close_on_fork() has registered the descriptor.
-    std::optional<DeferFork> defer_fork(std::in_place);
-    const OwnedFd lock(files_, files_.openat(AT_FDCWD, directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
-    lock_guard = close_on_fork(lock.get());
-    defer_fork.reset();
-    if (const int error = lock ? lock_exclusively(lock.get()) : lock.get(); error < 0) {
+    // The lock serializes the updates. The kernel releases it if the process dies.
+    const OwnedFd dir(files_, files_.openat(AT_FDCWD, directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
+    WriteOnlyLock lock(files_, dir.get(), /*id=*/0);
+    if (const int error = dir ? lock_exclusively(lock) : dir.get(); error < 0) {
       return ref_store_error(fmt::format("cannot lock {}: {}", directory_, ::strerror(-error)));
     }
     const auto current = read_ref(ref);
     if (!current) return std::unexpected(current.error());
     if (*current != before) return ref_moved(ref, before, *current);
     int error = replace_file(path, after + "\n", /*sync_first=*/true);
-    if (error == 0) error = retry_interrupted([&] { return files_.syncfs(lock.get()); });
+    if (error == 0) error = retry_interrupted([&] { return files_.syncfs(dir.get()); });
     if (error < 0) return ref_store_error(describe_errno(path, error));
     return {};
   }

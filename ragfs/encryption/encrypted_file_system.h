@@ -19,11 +19,9 @@
 #include "ragfs/encryption/key_record.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/fs/file_system_wrapper.h"
+#include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs {
-
-// A hidden, sealed file in the root marks the storage as encrypted (see KeyRecord). Upstream uses this guard file too.
-inline constexpr std::string_view kStorageGuardName = "backend_meta.json";
 
 // Selects the account whose key encrypts a file.
 enum class KeyRule : uint8_t {

@@ -13,6 +13,7 @@
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs {
 namespace {
@@ -53,6 +54,23 @@ Result<WriteResult> copy_through_spool(FileSystem& fs, Context ctx, PathView fro
 void drop_internal_and_sort(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& info) { return is_internal_name(info.name); });
   sort_entries(entries);
+}
+
+// Whether a client must not change `path`. A change that `leaves_empty` the guard file is allowed, because a copy of
+// an unencrypted tree includes that file. EncryptedFileSystem protects its own.
+bool is_reserved(const MountTable& table, PathView path, bool leaves_empty = false) {
+  if (!is_reserved_path(path) && !path.text().contains(kStorageGuardName)) return false;
+  const Result<Mount> mount = table.mount_of(path);
+  if (!mount) return false;
+  const PathView within = path.relative_to(mount->path);
+  return is_reserved_path(within) && !(leaves_empty && is_guard_path(within));
+}
+
+// Other reserved paths may be removed, because an earlier version or another program may have created them.
+bool is_lock_file(MountTable& table, const Context& ctx, PathView path) {
+  if (!is_lock_file_name(path.name())) return false;
+  const Result<FileInfo> info = table.stat(ctx, path);
+  return !info || !info->is_dir();
 }
 
 PathView& item_path(PathView& path) { return path; }
@@ -234,6 +252,9 @@ FlaggedResult<void> MountTable::dispatch_same_mount(PathView from, PathView to, 
   if (source != target) {
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot {} across different mount points", verb));
   }
+  for (const PathView path : {from, to}) {
+    if (is_reserved(*this, path)) return fail_reserved(path);
+  }
   return operation(*source->file_system, from.relative_to(source->path), to.relative_to(source->path));
 }
 
@@ -243,23 +264,28 @@ const FileSystemTraits& MountTable::traits() const {
 }
 
 FlaggedResult<void> MountTable::create(const Context& ctx, PathView path) {
+  if (is_reserved(*this, path, /*leaves_empty=*/true)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->create(ctx, p); });
 }
 
 FlaggedResult<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode); });
 }
 
 FlaggedResult<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  if (is_reserved(*this, path.parent())) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->ensure_parent_dirs(ctx, p, mode); });
 }
 
 FlaggedResult<void> MountTable::remove(const Context& ctx, PathView path) {
+  if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
   return dispatch(path,
                   [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove(ctx, p), path, p); });
 }
 
 FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path) {
+  if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
   return dispatch(
       path, [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove_all(ctx, p), path, p); });
 }
@@ -301,31 +327,37 @@ Result<FileContent> MountTable::read_file(const Context& ctx, PathView path) {
 
 Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                       WriteFlag flag) {
+  if (is_reserved(*this, path, /*leaves_empty=*/data.empty() && offset == 0)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
 }
 
 Result<WriteResult> MountTable::write_from(const Context& ctx, PathView path, const DataSource& source,
                                            WriteFlag flag) {
+  if (is_reserved(*this, path, /*leaves_empty=*/source.size == 0)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write_from(ctx, p, source, flag); });
 }
 
 FlaggedResult<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                   std::string_view replacement) {
+  if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) {
     return m.file_system->compare_and_write(ctx, p, expected, replacement);
   });
 }
 
 FlaggedResult<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+  if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
   return dispatch(path,
                   [&](const Mount& m, PathView p) { return m.file_system->compare_and_remove(ctx, p, expected); });
 }
 
 FlaggedResult<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size) {
+  if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size); });
 }
 
 FlaggedResult<void> MountTable::touch(const Context& ctx, PathView path) {
+  if (is_reserved(*this, path, /*leaves_empty=*/true)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->touch(ctx, p); });
 }
 
@@ -334,6 +366,7 @@ Result<void> MountTable::sync(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
 }
 
@@ -389,6 +422,11 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
   if (source == nullptr) return mount_not_found(from);
   const Mount* const target = table->find(to);
   if (target == nullptr) return mount_not_found(to);
+  if (is_reserved(*this, to)) {
+    const Result<FileInfo> info = stat(ctx, from);
+    if (!info || info->is_dir() || info->size != 0) return fail_reserved(to);
+    return write(ctx, to, "", 0, WriteFlag::create);  // accepts only the guard file
+  }
   if (source == target) {
     return source->file_system->copy(ctx, from.relative_to(source->path), to.relative_to(source->path));
   }
@@ -406,6 +444,7 @@ std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::
   std::vector<CopyItem> relative;
   for (const CopyItem& item : items) {
     if (mount == nullptr || table->find(item.from) != mount || table->find(item.to) != mount) break;
+    if (is_reserved(*this, item.to)) break;
     relative.push_back({item.from.relative_to(mount->path), item.to.relative_to(mount->path)});
   }
   const bool single_batch =
@@ -447,6 +486,10 @@ std::vector<Result<std::vector<FileInfo>>> MountTable::read_dir_many(const Conte
 }
 
 std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  // Writing the files one by one rejects only the reserved paths.
+  if (std::ranges::any_of(items, [&](const WriteItem& item) { return is_reserved(*this, item.path); })) {
+    return FileSystem::write_many(ctx, items);
+  }
   return dispatch_batch(ctx, items, &FileSystem::write_many);
 }
 

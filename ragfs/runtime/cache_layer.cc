@@ -14,6 +14,7 @@
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/json/json.h"
 #include "ragfs/runtime/cached_mount.h"
+#include "ragfs/runtime/local_mounts.h"
 #include "ragfs/runtime/process_cache.h"
 #include "ragfs/runtime/tree_watch.h"
 
@@ -248,13 +249,26 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
     parts.watch = process->watch_of(cache.identity().identity_hash, [&] {
       return std::make_shared<TreeWatch>(
           std::make_shared<CachedFileSystem>(plan.tree.backend, domain, CachedMountConfig()),
-          plan.tree.config.local_dir, plan.tree.backend->traits().identity);
+          local_root_of(*plan.tree.backend)->path(), plan.tree.backend->traits().identity);
     });
   }
   mode_log->start();
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
   if (!on_) cache.set_enabled(false);
+  return parts;
+}
+
+MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
+  const uint64_t root_changes = root == nullptr ? 0 : root->changes();
+  if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
+  auto source = make_log_source(plan.tree, config_.cache);
+  MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
+  parts.root_changes = root_changes;
+  if (root_changes > 0) {
+    parts.file_system->suspect(PathView());
+    root->follow();  // the directory may have been replaced again before it was watched
+  }
   return parts;
 }
 
@@ -266,7 +280,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, s
       .tree = with_canonical_paths(mount.location.tree.backend ? mount.location.tree
                                                                : MountedTree{*mount.config, mount.backend}),
       .config = mount_config(mount, path),
-      .watches = mount.config->type == "localfs" && mount.config->watch};
+      .watches = local_root_of(*mount.backend) != nullptr && mount.config->watch};
   if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());
   auto source = make_log_source(plan.tree, config_.cache);
   if (!source) return std::unexpected(std::move(source.error()));
@@ -276,11 +290,9 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, s
       cached && !plan.config.use.shared && needs_warning(status)) {
     warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", path.text(), status.reason));
   }
-  auto wrapped = std::make_shared<CachedMount>(std::move(backend), std::move(parts), [this, plan] {
-    auto own = make_log_source(plan.tree, config_.cache);
-    if (own) return open_mount(plan, *std::move(own));
-    return open_mount(plan, std::make_unique<FailedLogSource>(own.error()));
-  });
+  LocalRoot* const root = local_root_of(*mount.backend);
+  auto wrapped = std::make_shared<CachedMount>(std::move(backend), root, std::move(parts),
+                                               [this, plan, root] { return reopen_mount(plan, root); });
   const ForkSafeLock lock(mutex_);
   mounts_.push_back({path, wrapped, cached});
   return wrapped;
@@ -305,11 +317,11 @@ void CacheLayer::unwrap(const FileSystem* wrapped) {
   const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == wrapped; };
   const auto found = std::ranges::find_if(before, is_it);
   if (found == before.end()) return;
-  const CachedFileSystem& cache = found->file_system->cache();
+  const std::shared_ptr<CachedFileSystem> cache = found->file_system->cache();
   const ForkSafeLock lock(mutex_);
   if (std::erase_if(mounts_, is_it) == 0) return;
   unwrapped_counts_.resize(kCacheCounterCount);
-  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += cache.count(static_cast<CacheCounter>(i));
+  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += cache->count(static_cast<CacheCounter>(i));
 }
 
 std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
@@ -355,7 +367,8 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
   }
   totals.resize(kCacheCounterCount);
   for (const Mount& mount : mounts) {
-    CachedFileSystem& cache = mount.file_system->cache();
+    const std::shared_ptr<CachedFileSystem> held = mount.file_system->cache();
+    CachedFileSystem& cache = *held;
     CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
     if (mount.uses_cache) {
       own.coordination = cache.coordinator().status();
@@ -380,7 +393,7 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
 void CacheLayer::set_on(bool on) {
   on_ = on;
   for (const Mount& mount : mounts()) {
-    if (mount.uses_cache) mount.file_system->cache().set_enabled(on && !closed_ && process()->caches());
+    if (mount.uses_cache) mount.file_system->cache()->set_enabled(on && !closed_ && process()->caches());
   }
 }
 
@@ -391,7 +404,7 @@ Result<void> CacheLayer::new_epoch(Deadline deadline) {
 
 void CacheLayer::suspect(PathView path) {
   (void)for_each_mount(path, [](const Mount& mount, PathView relative) -> Result<void> {
-    if (mount.uses_cache) mount.file_system->cache().suspect(relative);
+    if (mount.uses_cache) mount.file_system->cache()->suspect(relative);
     return {};
   });
 }
@@ -416,7 +429,7 @@ Result<void> CacheLayer::for_each_mount(PathView path,
 
 Result<void> CacheLayer::invalidate(PathView path) {
   return for_each_mount(path, [](const Mount& mount, PathView relative) {
-    return mount.file_system->cache().invalidate(Context(), relative);
+    return mount.file_system->cache()->invalidate(Context(), relative);
   });
 }
 
@@ -424,7 +437,7 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
   VerifyReport report;
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
     const size_t first_new = report.mismatched_paths.size();
-    auto verified = mount.file_system->cache().verify(ctx, relative, report);
+    auto verified = mount.file_system->cache()->verify(ctx, relative, report);
     for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
       const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
       report.mismatched_paths[i] = mount.path.text() + below;
@@ -438,7 +451,7 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
 std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
   std::vector<HotKey> all;
   (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    for (HotKey& key : mount.file_system->cache().hot_keys(relative, limit)) {
+    for (HotKey& key : mount.file_system->cache()->hot_keys(relative, limit)) {
       const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
       if (!absolute) continue;
       key.path = absolute->text();
@@ -454,7 +467,7 @@ std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
 Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
   WarmReport report;
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
-    return mount.file_system->cache().warm(ctx, relative, report);
+    return mount.file_system->cache()->warm(ctx, relative, report);
   });
   if (!done) return std::unexpected(std::move(done.error()));
   return report;
@@ -470,7 +483,7 @@ Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, s
     const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
     if (!PathView::is_normal(after)) return {};
     token = {};
-    auto warmed = mount.file_system->cache().warm_subtree(ctx, relative, PathView::from_normal(after), pass, report);
+    auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, PathView::from_normal(after), pass, report);
     if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
     found = {};
     if (!report.next.empty()) report.next = prefix + to_hex(report.next);

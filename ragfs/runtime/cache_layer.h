@@ -35,6 +35,7 @@
 namespace ragfs {
 
 class CachedMount;
+class LocalRoot;
 class ProcessCache;
 struct CachedMountConfig;
 struct MountCache;
@@ -154,6 +155,8 @@ class CacheLayer {
   CachedMountConfig mount_config(const OpenedMount& mount, const Path& path) const;
   // `source` may be nullptr, as returned by make_log_source().
   MountCache open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source);
+  // For a child of fork(), or after `root` has changed. `root` is nullptr unless the backend is a localfs.
+  MountCache reopen_mount(MountPlan plan, LocalRoot* root);
   // Returns the threshold and the callback that log the slow backend calls of a mount.
   SlowCalls slow_calls(const Path& mount) const;
   std::vector<Mount> mounts() const;

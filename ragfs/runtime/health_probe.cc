@@ -10,7 +10,6 @@
 #include <utility>
 
 #include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
@@ -25,18 +24,6 @@ namespace {
 constexpr int64_t kOverdueMarginMs = 500;
 constexpr int64_t kInterruptTimeoutMs = 1'000;
 
-// localfs keeps its root open, so it goes on serving a directory that was moved, replaced or lazily unmounted.
-Result<void> check_not_moved(const LocalFileSystem& local) {
-  PosixFiles& files = PosixFiles::system();
-  const std::string& path = local.root_dir();
-  const OwnedFd named(files, files.openat(AT_FDCWD, path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, 0));
-  if (named.get() == -ENOENT || named.get() == -ENOTDIR) return fail(ErrorCode::stale_handle, path + " is gone");
-  if (!named) return {};  // proves nothing, as when the process is out of descriptors
-  const Result<std::string> identity = local_identity(files, named.get(), path);
-  if (identity && *identity != local.traits().identity) return fail(ErrorCode::stale_handle, path + " was replaced");
-  return {};
-}
-
 Result<void> reach_storage(FileSystem& backend, Deadline deadline) {
   Context context;
   context.deadline = deadline;
@@ -49,10 +36,7 @@ Result<void> reach_storage(FileSystem& backend, Deadline deadline) {
       return drop_value(bucket.parse_get(bucket.send(context, s3::Bucket::get_request(std::move(key), 0, 0))));
     }
   }
-  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend)) {
-    const Result<FileInfo> root = backend.stat(context, PathView());
-    return root ? check_not_moved(*local) : drop_value(root);
-  }
+  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend)) local->root().follow();
   if (backend.traits().type != "queuefs") return drop_value(backend.stat(context, PathView()));
   // queuefs answers for its root without asking its store.
   const Result<FileInfo> queue = backend.stat(context, PathView::from_normal("/ragfs-health"));

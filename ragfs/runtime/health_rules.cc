@@ -39,8 +39,7 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
   const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
-  const bool is_moved = failure && mount.storage == Storage::directory && failure->code == ErrorCode::stale_handle;
-  if (failure && !is_restricted && !is_moved) {
+  if (failure && !is_restricted) {
     return as(down, "the backend fails its health check", failure->text(), storage_hint(mount.storage, failure->code));
   }
   if (is_blocked && mount.cached) {
@@ -49,10 +48,6 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   if (is_restricted) {
     return as(degraded, "the credentials may not list the mount's root", failure->text(),
               "allow s3:GetObject and s3:ListBucket on the mount's prefix");
-  }
-  if (is_moved) {
-    return as(degraded, "the served directory is no longer at local_dir", failure->message,
-              "move the directory back, or restart to serve what is at local_dir now");
   }
   if (is_cached && cached->is_degraded && cache.on) {
     return as(degraded, std::string(kRevalidatingReason), cached->coordination->reason,
@@ -117,7 +112,7 @@ std::string storage_hint(Storage storage, ErrorCode code) {
     case Storage::memory: return "";
     case Storage::directory:
       return is_denied ? "check the owner and mode of local_dir"
-                       : "check that local_dir exists and that its disk works; restart after replacing the directory";
+                       : "check that local_dir exists and that its disk works";
     case Storage::sqlite: return "check that the directory of db_path exists and is writable, and that its disk works";
     case Storage::database_server:
       if (is_denied) return "check sql.user, its password, and its privileges on the database";

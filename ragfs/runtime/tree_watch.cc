@@ -29,6 +29,7 @@ std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, Pat
 
 TreeWatch::TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity)
     : root_(std::move(root)),
+      directory_(directory),
       watcher_(directory, handlers(), watch_only(identity)),
       fork_guard_([this] { watcher_.abandon_in_child(); }) {
   root_->suspect(PathView());  // files may have changed before the first watch was added
@@ -45,7 +46,11 @@ WatchHandlers TreeWatch::handlers() {
                 return true;
               },
           .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },
-          .busy_directory = [this](PathView path) { return enclosing_subtree_with_intent(root_->identity(), path); }};
+          .busy_directory = [this](PathView path) { return enclosing_subtree_with_intent(root_->identity(), path); },
+          .log_position = [this]() -> uint64_t {
+            const Coordinator& log = root_->coordinator();
+            return log.is_current() ? log.view().now().position : 0;
+          }};
 }
 
 }  // namespace ragfs

@@ -2,7 +2,7 @@
 //
 // All cached mounts of the tree in one ProcessCache share it. While it cannot watch every directory, each hit is
 // revalidated. A child of fork() must neither use nor destroy it.
-// Thread-safety: it has no methods; its handlers run on the watcher's thread.
+// Thread-safety: all methods may be called from any thread. The handlers run on the watcher's thread.
 #pragma once
 
 #include <memory>
@@ -19,10 +19,14 @@ class TreeWatch {
   // `root` is a mount of the whole tree, whose files are in `directory`. `identity` is that of its backend.
   TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity);
 
+  const std::string& directory() const { return directory_; }
+  DirectoryWatcher::Progress catch_up(int64_t timeout_ms) { return watcher_.catch_up(timeout_ms); }
+
  private:
   WatchHandlers handlers();
 
   const std::shared_ptr<CachedFileSystem> root_;
+  const std::string directory_;
   DirectoryWatcher watcher_;
   const ForkGuard fork_guard_;
 };

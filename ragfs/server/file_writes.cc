@@ -102,8 +102,24 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   return done;
 }
 
+// Runs a conditional `change` so that localfs applies it only to the version on which the conditions were checked. This
+// covers the changes that cannot be a compare-and-swap, such as appends and large uploads.
+template <typename Change>
+Result<bool> at_one_version(Services& services, Call& call, PathView path, const Change& change) {
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  if (!mount || mount->file_system->traits().type != "localfs") return change();
+  for (int attempt = 0;; ++attempt) {
+    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
+    const std::string version = services.fs().version(call.context, path).value_or("none");
+    call.context.expected_version = version;
+    Result<bool> changed = change();
+    call.context.expected_version = {};
+    if (changed || changed.error().code != ErrorCode::stale_handle) return changed;
+  }
+}
+
 // Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. `break`
-// means that no swap is possible: a plain write follows, protected only by the path lock that write_file() holds.
+// means that no swap is possible: a plain write follows, protected by at_one_version() and the server's own lock.
 Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   FileSystem& fs = services.fs();
   const bool may_swap = !request.in_place() && !call.request.spool;
@@ -127,6 +143,27 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
   const auto done = write_unconditionally(services, call, request);
+  return done ? Result<bool>(true) : std::unexpected(done.error());
+}
+
+Result<bool> check_and_remove(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
+                              bool recursive) {
+  FileSystem& fs = services.fs();
+  for (int attempt = 0; !conditions.empty(); ++attempt) {
+    if (services.instance.is_control(path)) return unsupported_on_control_file(path);
+    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
+    const auto current = read_current(services, call.context, path, /*for_swap=*/true);
+    if (!current) return std::unexpected(current.error());
+    if (!*current) return fail(ErrorCode::not_found, path.text());
+    const TaggedFile& file = **current;
+    if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
+    // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
+    if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
+    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());
+    if (!removed && removed.error().code == ErrorCode::not_supported) break;
+    if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
+  }
+  const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
   return done ? Result<bool>(true) : std::unexpected(done.error());
 }
 
@@ -166,7 +203,8 @@ HttpResponse write_file(Services& services, Call& call) {
                         ? services.handles.lock_trees(real, real, call.context.deadline)
                         : services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
-  const auto written = write_if(services, call, *request);
+  const auto write = [&] { return write_if(services, call, *request); };
+  const auto written = request->conditions.empty() ? write() : at_one_version(services, call, path, write);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
@@ -193,25 +231,10 @@ bool streams_upload(Services& services, const Target& target) {
   return mount && mount->file_system->traits().streams_writes;
 }
 
-Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
+Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive) {
-  FileSystem& fs = services.fs();
-  for (int attempt = 0; !conditions.empty(); ++attempt) {
-    if (services.instance.is_control(path)) return unsupported_on_control_file(path);
-    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
-    const auto current = read_current(services, call.context, path, /*for_swap=*/true);
-    if (!current) return std::unexpected(current.error());
-    if (!*current) return fail(ErrorCode::not_found, path.text());
-    const TaggedFile& file = **current;
-    if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
-    // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
-    if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
-    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());
-    if (!removed && removed.error().code == ErrorCode::not_supported) break;
-    if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
-  }
-  const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
-  return done ? Result<bool>(true) : std::unexpected(done.error());
+  const auto remove = [&] { return check_and_remove(services, call, path, conditions, recursive); };
+  return conditions.empty() ? remove() : at_one_version(services, call, path, remove);
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {

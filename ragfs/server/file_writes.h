@@ -26,7 +26,7 @@ bool streams_upload(Services& services, const Target& target);
 // Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::lock_trees().
 // Errors: those of FileSystem::remove(). With conditions also: invalid_argument for a path in a control backend;
 // permission_denied without the read scope; would_block if every compare-and-swap attempt lost to another process.
-Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
+Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive);
 
 // A write past the end of a file fills the gap with zeros. The gap is limited to the size of a request body.

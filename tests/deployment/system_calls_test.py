@@ -45,6 +45,16 @@ def test_lock_files_stay_exclusive(tmp_path, denied):
     assert results[-1] == "two" and read_files(tmp_path) == {"f": "two"}
 
 
+@pytest.mark.parametrize("error", ["ENOSYS", "EOPNOTSUPP", "EPERM"])
+@pytest.mark.parametrize("calls", ["renameat renameat2", "renameat renameat2 linkat", "utimensat fchmod flistxattr"])
+def test_plain_writes_need_no_rename_and_no_metadata(tmp_path, calls, error):
+    results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path}], ["write", "/l/d/f", "a long one"],
+                               ["write", "/l/d/f", "two"], ["copy_within_mount", "/l/d/f", "/l/g"], ["read", "/l/g"]],
+                              [f"{call}={error}" for call in calls.split()])
+    assert not errors(results) and results[-1] == "two"
+    assert read_files(tmp_path) == {"d/f": "two", "g": "two"}
+
+
 @both_errors
 def test_links_stay_confined_without_openat2(error):
     def prepare(home):

@@ -208,15 +208,14 @@ def test_strict_mode_is_not_ready_without_its_provider(redis):
         assert wait_until(lambda: server.request("GET", "/ready")[0] == 200 and server.use("/local")), server.health()
 
 
-def test_moved_directory_is_degraded_but_a_shared_one_is_not():
+def test_moved_directory_is_down_but_a_shared_one_is_not():
     with WatchedServer(["/local"]) as server, Server() as other:
         moved = server.data.rename(server.home / "moved")
         server.post("mount", fstype="localfs", path="/shared", config={"local_dir": str(other.data)})
-        assert wait_until(lambda: server.unwell() == {"/local": "degraded"}), server.health()
-        assert server.use("/local") and server.use("/shared") and server.request("GET", "/ready")[0] == 200
+        assert wait_until(lambda: server.unwell() == {"/local": "down"}), server.health()
+        assert not server.use("/local") and server.use("/shared")
         moved.rename(server.data)
-        # Hits are revalidated until the watcher's next attempt, up to a minute later.
-        assert wait_until(lambda: "no longer at local_dir" not in str(server.health())), server.health()
+        assert server.use("/local") and wait_until(lambda: not server.unwell()), server.health()
 
 
 @pytest.mark.integration

@@ -89,10 +89,12 @@ def commit(data):
 first = commit(b"1")["commit_oid"]
 commit(b"22")
 branch = Path(store, "acme/refs/heads/main")
-lock = os.open(f"{store}/acme", os.O_RDONLY)
+fcntl.flock(os.open(f"{store}/acme", os.O_RDONLY), fcntl.LOCK_EX)  # any reader can do this, so it must block nothing
+lock_file = f"{store}/acme/.ragfs-tmp-00000000-00000000-0000000000000000"
+lock = os.open(lock_file, os.O_WRONLY | os.O_CREAT)
 fcntl.flock(lock, fcntl.LOCK_EX)
 def commit_has_opened_the_lock():
-    return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(os.path.realpath(f"{store}/acme")) > 1
+    return [os.path.realpath(fd) for fd in Path("/proc/self/fd").iterdir()].count(os.path.realpath(lock_file)) > 1
 
 with ThreadPoolExecutor() as pool:
     third = pool.submit(commit, b"333")

@@ -39,6 +39,10 @@ def compare(work: Path, config: str = "") -> None:
     assert not differences, "\n".join(differences)
 
 
+def test_outside_changes_of_a_local_directory_are_seen_by_the_next_call():
+    run_script("local_changes.py", config=EMBEDDED)
+
+
 def test_oracle_without_cache(tmp_path):
     compare(tmp_path)
 

@@ -15,6 +15,7 @@
 #include "ragfs/backends/local/stable_read.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -84,15 +85,15 @@ Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig
 LocalFileSystem::LocalFileSystem(const LocalConfig& config, PosixFiles& files, const Clock& clock, LocalPaths paths,
                                  FileSystemTraits traits)
     : config_(config), files_(files), clock_(clock), paths_(std::move(paths)), traits_(std::move(traits)) {
-  struct stat root = {};
-  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &root) == 0)
-    local_clock_device_ = root.st_dev;
+  struct stat status = {};
+  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &status) == 0)
+    local_clock_device_ = status.st_dev;
 }
 
 Result<struct stat> LocalFileSystem::stat_path(TrackedCall& call, PathView path) const {
   struct stat status = {};
   // A name in the root needs no descriptor, because only the name itself can be a link.
-  if (path.depth() <= 1 && !TempNames::in_path(path)) {
+  if (path.depth() <= 1 && !TempNames::in_path(path) && root().check(path)) {
     const RelativePath relative(path);
     const int result = retry_interrupted(
         [&] { return files_.fstatat(paths_.root_fd(), relative.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
@@ -110,6 +111,21 @@ Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(TrackedCall& call, 
   auto opened = paths_.open(call, path, flags);
   if (!opened) return std::unexpected(std::move(opened.error()));
   OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+  if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
+  return file;
+}
+
+Result<LocalFileSystem::OpenFile> LocalFileSystem::open_lock_file(TrackedCall& call, PathView path) const {
+  // Most lock files are missing, which this finds with one system call.
+  if (auto found = paths_.open(call, path, O_PATH); !found && found.error().code == ErrorCode::not_found) {
+    return std::unexpected(std::move(found.error()));
+  }
+  OpenFile file;
+  const auto entry = find_entry(call, path, file.status);
+  if (!entry) return std::unexpected(entry.error());
+  if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);
+  file.fd = open_entry(files_, *entry, O_RDONLY);
+  if (!file.fd) return std::unexpected(paths_.lookup_error(file.fd.get(), path));
   if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
   return file;
 }
@@ -150,7 +166,7 @@ Result<std::unique_ptr<RewriteLock>> LocalFileSystem::block_rewrites(const Conte
 
 Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   return track_flags(ctx, [&](TrackedCall& call) -> Result<Bytes> {
-    auto file = open_file(call, path, O_RDONLY);
+    auto file = is_lock_file_name(path.name()) ? open_lock_file(call, path) : open_file(call, path, O_RDONLY);
     if (!file) return std::unexpected(std::move(file.error()));
     const auto read_once = [&]() -> Result<Bytes> {
       const auto file_size = static_cast<uint64_t>(file->status.st_size);
@@ -169,6 +185,11 @@ Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t 
     if (!lock) return std::unexpected(lock.error());
     return read_once();
   });
+}
+
+std::vector<Result<Bytes>> LocalFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
+  root().follow();
+  return FileSystem::read_many(ctx, paths);
 }
 
 std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path, OpenFile& file) const {
@@ -235,7 +256,7 @@ Result<FileInfo> LocalFileSystem::stat(const Context& ctx, PathView path) {
     if (!found) return std::unexpected(std::move(found.error()));
     // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
     if (path.is_root() && found->st_nlink == 0) {
-      return fail(ErrorCode::io, "the root directory of this mount was removed; mount it again", ENOENT);
+      return fail(ErrorCode::io, "the root directory of this mount was removed; restore it", ENOENT);
     }
     return info_of(path.is_root() ? std::string_view("/") : path.name(), *found);
   });

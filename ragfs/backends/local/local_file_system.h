@@ -5,6 +5,8 @@
 //   disk leaves the old contents intact.
 // - read_file() returns a consistent snapshot of the contents and the metadata.
 // - No path resolves outside the root directory, even through symlinks.
+// - A compare-and-swap is atomic with respect to all mutations of other localfs processes (entry_lock.h).
+// - Only a small regular file counts as a path-lock file. A link with such a name is never followed.
 // - A failed lookup (EIO, EMFILE, ...) is never reported as not_found.
 //
 // A whole-file write preserves the file's metadata and hard links. If a rename cannot preserve them, the file is
@@ -21,6 +23,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/backends/local/local_config.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/rewrite_lock.h"
@@ -42,6 +45,8 @@ class LocalFileSystem final : public FileSystem {
   const FileSystemTraits& traits() const override { return traits_; }
   // The canonical host path that the root directory had when it was opened.
   const std::string& root_dir() const { return paths_.root_dir(); }
+  // Calls use the directory that root().follow() found last. traits().identity stays that of the first one.
+  LocalRoot& root() const { return paths_.root(); }
   // Returns whether an interrupted rename(from, to) has created `to`, so that repeating it finishes the move.
   bool is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
   // Returns false if the file locks that compare-and-swap needs are known to be unavailable.
@@ -55,6 +60,8 @@ class LocalFileSystem final : public FileSystem {
 
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  // Follows the root first, because path locks use the backend directly and begin with this call.
+  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
   Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
@@ -63,7 +70,7 @@ class LocalFileSystem final : public FileSystem {
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  // Errors: also permission_denied for set-user-ID or set-group-ID on a file.
+  // Errors: also permission_denied for set-user-ID or set-group-ID on a file, and as check_directory_mode().
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
@@ -103,6 +110,8 @@ class LocalFileSystem final : public FileSystem {
   Result<struct stat> stat_path(TrackedCall& call, PathView path) const;
   // Errors: those of LocalPaths::open, is_a_directory, invalid_operation (a device, a socket).
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
+  // Opens a path-lock file for reading. Errors: not_found, also unless may_be_lock_file(); those of open_file().
+  Result<OpenFile> open_lock_file(TrackedCall& call, PathView path) const;
   // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.
   Result<void> stat_open_file(PathView path, OpenFile& file) const;
   // Fast path of read_file(): one pread, then one fstat. A ctime from well before the read proves that the file did not
@@ -126,7 +135,7 @@ class LocalFileSystem final : public FileSystem {
     Target target;
     std::unique_ptr<TempFile> temp;  // declared after `target`, whose directory descriptor it uses
     bool exclusive = false;          // fail with already_exists instead of replacing a file
-    bool compared = false;           // the target must still be as it was, or the write fails with would_block
+    bool compared = false;           // the caller holds the EntryLock, and the target must still be as it was
     WriteResult result;
   };
   using StageItem = std::function<Result<Staged>(size_t index, DirectorySyncs& directories)>;
@@ -138,10 +147,15 @@ class LocalFileSystem final : public FileSystem {
   Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
   Result<WriteResult> rewrite_in_place(TrackedCall& call, PathView path, const Target& target, const DataSource& data);
   // The stage functions fill a temporary file, or at once rewrite the target in place. publish() renames that file.
-  Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data);
+  Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data, bool compared = false);
   Result<Staged> stage_write(TrackedCall& call, PathView path, const DataSource& data, WriteFlag flag);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
+  // Renames the temporary file under `lock`. Returns false if the target, which then exists, must be rewritten instead.
+  Result<bool> rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock);
+  // Frees the name of a lock file unless may_be_lock_file(). Returns -ENOENT if it is free, 0 if it is not, or an
+  // errno.
+  int clear_lock_name(const NamedEntry& entry) const;
   // Syncs the temporary files, renames them in order, and syncs the directories, as far as the durability requires.
   std::vector<Result<WriteResult>> commit(TrackedCall& call, std::span<Result<Staged>> batch,
                                           DirectorySyncs& directories);
@@ -156,7 +170,11 @@ class LocalFileSystem final : public FileSystem {
   Result<void> sync_change(PathView path, int fd);
   Result<void> sync_parent(PathView path, int dir_fd);
   // Sets the modification time so that the file's version changes. Returns 0 or a negated errno.
+  int set_mtime(int fd) const;
+  // The same after a write. If the file system cannot set times, the time of the write stays.
   int update_mtime(int fd) const;
+  // Errors: permission_denied if `mode` would lock this process out of the root, or out of a tenant's directory.
+  static Result<void> check_directory_mode(const Context& ctx, PathView path, uint32_t mode, bool is_root);
   // Call before changing a file's contents in place. Clears set-ID bits and reports hard links through `call`.
   Result<void> begin_change(TrackedCall& call, PathView path, const OpenFile& file) const;
   Result<WriteResult> write_in_place(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
@@ -168,10 +186,11 @@ class LocalFileSystem final : public FileSystem {
   Result<FileMeta> finish_change(PathView path, const OpenFile& file) const;
   struct LockedFile {
     Target target;
-    OwnedFd fd;  // holds the lock
-    ForkGuard fork_guard;
+    EntryLock::Held lock;  // may be null after lock_existing()
   };
-  // Locks the file against other compare_and_* calls. Returns nullopt if it is missing or differs from `expected`.
+  // Locks the file for a change in place. Errors: not_found, those of EntryLock::acquire().
+  Result<LockedFile> lock_existing(TrackedCall& call, PathView path) const;
+  // Locks the file for a compare-and-swap. Returns nullopt if it is missing or differs from `expected`.
   Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
   // --- local_trees.cc: directory operations ---

@@ -351,7 +351,7 @@ TEST_F(LocalCosts, BasicOperationsMakeExpectedSystemCalls) {
   EXPECT_EQ(files.all_calls(), 9);
   files.reset_calls();
   ASSERT_EQ(put("/a/b/f", "x"), "ok");
-  EXPECT_LE(files.calls_except("fgetxattr"), ::geteuid() == 0 ? 17 : 18) << "only root skips the permission check";
+  EXPECT_LE(files.calls_except("fgetxattr"), ::geteuid() == 0 ? 23 : 24) << "only root skips the permission check";
 }
 
 // The reported bug: opening a file took minutes in a directory with millions of entries.

@@ -7,6 +7,8 @@
 #include <cstring>
 
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs {
 namespace {
@@ -102,7 +104,7 @@ int LocalPaths::relative_path_of(int fd, std::string& relative) const {
   std::string absolute;
   std::string root;  // not cached, because the root may have been moved on the host
   int result = host_path_of(fd, absolute);
-  if (result == 0) result = host_path_of(root_.get(), root);
+  if (result == 0) result = host_path_of(root_fd(), root);
   if (result < 0) return result;
   if (root == "/") {
     relative = absolute.substr(1);
@@ -127,15 +129,14 @@ int LocalPaths::resolve(int dir_fd, const char* relative, int flags, Symlinks sy
 
 int LocalPaths::open_following(const Context& ctx, PathView path, int flags) const {
   if (!ctx.is_confined()) {
-    const int fd = open_beneath(root_.get(), path, flags);
+    const int fd = open_beneath(root_fd(), path, flags);
     return fd == -EXDEV ? open_absolute_link(RelativePath(path).c_str(), flags) : fd;
   }
   // No fallback for absolute links: its errors would reveal which paths exist outside the boundary.
   const PathView boundary_path = boundary(ctx);
   if (!path.is_within(boundary_path)) return -EXDEV;
   const RelativePath relative(boundary_path);
-  const OwnedFd dir(*files_,
-                    resolve(root_.get(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, Symlinks::reject));
+  const OwnedFd dir(*files_, resolve(root_fd(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, Symlinks::reject));
   if (!dir) return dir.get() == -ELOOP ? -EXDEV : dir.get();
   return open_beneath(dir.get(), path.relative_to(boundary_path), flags);
 }
@@ -151,13 +152,13 @@ int LocalPaths::open_beneath(int dir_fd, PathView path, int flags) const {
 
 int LocalPaths::open_absolute_link(const char* relative, int flags) const {
   // The target may be outside the root. O_PATH locates it without opening it for reading or writing.
-  const int target_fd = retry_interrupted([&] { return files_->openat(root_.get(), relative, O_PATH | O_CLOEXEC, 0); });
+  const int target_fd = retry_interrupted([&] { return files_->openat(root_fd(), relative, O_PATH | O_CLOEXEC, 0); });
   if (target_fd < 0) return target_fd;
   const OwnedFd target(*files_, target_fd);
   std::string inside;
   if (const int result = relative_path_of(target_fd, inside); result < 0) return result;
   if (inside.empty()) inside = ".";
-  return resolve(root_.get(), inside.c_str(), flags, Symlinks::reject);
+  return resolve(root_fd(), inside.c_str(), flags, Symlinks::reject);
 }
 
 Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
@@ -166,10 +167,10 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
     case ENOENT:
     case ENOTDIR: {
       struct stat root = {};
-      const int result = stat_fd(*files_, root_.get(), root);
+      const int result = stat_fd(*files_, root_fd(), root);
       if (result < 0) return error_from_errno(-result, text);
       if (root.st_nlink == 0) {
-        return {ErrorCode::io, fmt::format("{}: the root directory {} was removed; mount it again", text, root_dir_),
+        return {ErrorCode::io, fmt::format("{}: the root directory {} was removed; restore it", text, root_dir_),
                 -negated_errno};
       }
       return {ErrorCode::not_found, text, -negated_errno};
@@ -185,10 +186,11 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
 }
 
 Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags) const {
+  if (auto usable = root_->check(path); !usable) return std::unexpected(std::move(usable.error()));
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
   const RelativePath relative(path);
   const int open_flags = safe_flags(flags);
-  int fd = resolve(root_.get(), relative.c_str(), open_flags, Symlinks::reject);
+  int fd = resolve(root_fd(), relative.c_str(), open_flags, Symlinks::reject);
   bool via_symlink = false;
   if (fd == -ELOOP) {
     via_symlink = true;
@@ -211,16 +213,17 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   if (TempNames::in_path(path)) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
+  if (auto usable = root_->check(path); !usable) return std::unexpected(std::move(usable.error()));
   NamedEntry entry;
   entry.name = path.name();
   const PathView parent = path.parent();
   if (parent.is_root()) {
-    entry.dir_fd = root_.get();
+    entry.dir_fd = root_fd();
     return entry;
   }
   const RelativePath relative(parent);
   constexpr int kFlags = O_PATH | O_DIRECTORY | O_CLOEXEC;
-  int fd = resolve(root_.get(), relative.c_str(), kFlags, Symlinks::reject);
+  int fd = resolve(root_fd(), relative.c_str(), kFlags, Symlinks::reject);
   if (fd == -ELOOP) {
     entry.via_symlink = true;
     call.flags.aliased = true;
@@ -235,7 +238,16 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   }
   entry.dir_owned = OwnedFd(*files_, fd);
   entry.dir_fd = fd;
+  if (struct stat dir = {};
+      entry.via_symlink && entry.name == kStorageGuardName && (stat_fd(*files_, fd, dir) < 0 || is_root(dir))) {
+    return fail_reserved(path);
+  }
   return entry;
+}
+
+bool LocalPaths::is_root(const struct stat& status) const {
+  struct stat root = {};
+  return stat_fd(*files_, root_fd(), root) == 0 && root.st_ino == status.st_ino && root.st_dev == status.st_dev;
 }
 
 Result<Path> LocalPaths::real_path(const Context& ctx, PathView path) const {
@@ -269,8 +281,10 @@ Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
       return target;
     }
     call.flags.aliased = true;
+    if (is_lock_file_name(path.name()) || is_guard_path(path)) return fail_reserved(path);
     auto resolved = real_path(call.ctx, current);
     if (!resolved) return std::unexpected(std::move(resolved.error()));
+    if (is_reserved_path(*resolved)) return fail_reserved(path);
     real = std::move(*resolved);
     current = real;
   }

@@ -14,8 +14,10 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <memory>
 #include <string>
 
+#include "ragfs/backends/local/local_root.h"
 #include "ragfs/backends/local/path_resolver.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/fs/tracked_call.h"
@@ -59,7 +61,8 @@ class LocalPaths {
   // Errors: plugin (missing or not a directory; the messages are upstream's), permission_denied.
   static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
-  int root_fd() const { return root_.get(); }
+  LocalRoot& root() const { return *root_; }
+  int root_fd() const { return root_->fd(); }
   // The host path that the root had when it was opened. host_path() appends `path` to it.
   const std::string& root_dir() const { return root_dir_; }
   std::string host_path(PathView path) const;
@@ -75,9 +78,12 @@ class LocalPaths {
   // a temporary file.
   Result<NamedEntry> open_parent(TrackedCall& call, PathView path) const;
   // Like open_parent(), but follows a final symlink. Returns the entry that a write must replace.
-  // Errors: also is_a_directory for the root, not_found for a dangling link.
+  // Errors: also is_a_directory for the root, not_found for a dangling link, invalid_operation for a link that has the
+  // name of a lock file or leads to an internal file.
   Result<Target> find_target(TrackedCall& call, PathView path) const;
 
+  // Whether `status` is that of the root directory.
+  bool is_root(const struct stat& status) const;
   // Returns `path` with all symlinks resolved. Errors: those of open().
   Result<Path> real_path(const Context& ctx, PathView path) const;
 
@@ -86,7 +92,10 @@ class LocalPaths {
 
  private:
   LocalPaths(PosixFiles& files, OwnedFd root, std::string root_dir, Path mount_path)
-      : files_(&files), root_(std::move(root)), root_dir_(std::move(root_dir)), mount_path_(std::move(mount_path)) {}
+      : files_(&files),
+        root_(std::make_unique<LocalRoot>(files, std::move(root), root_dir)),
+        root_dir_(std::move(root_dir)),
+        mount_path_(std::move(mount_path)) {}
   // The directory of this file system that the caller's links must stay in.
   PathView boundary(const Context& ctx) const;
   // The next four return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
@@ -105,7 +114,7 @@ class LocalPaths {
   int relative_path_of(int fd, std::string& relative) const;
 
   PosixFiles* files_;
-  OwnedFd root_;
+  std::unique_ptr<LocalRoot> root_;
   std::string root_dir_;
   Path mount_path_;
   bool has_openat2_ = true;

@@ -15,13 +15,17 @@
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/random.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
 
-constexpr size_t kMaxStagedFiles = 64;  // each holds two descriptors
+constexpr size_t kMaxStagedFiles = 64;   // each holds two descriptors
+constexpr int kMaxPublishAttempts = 64;  // another process may keep creating and removing the target
 constexpr uint64_t kWritePartBytes = 4 << 20;
 
 // Returns whether a failure to create, prepare or rename a temporary file leaves a rewrite in place possible.
@@ -31,6 +35,7 @@ bool allows_rewrite(int negated_errno) {
     case EPERM:       // another user's file, sticky directory, privileged attribute
     case EINVAL:      // owner or ACL entry outside this user namespace
     case EOPNOTSUPP:  // attribute that cannot be set
+    case ENOSYS:      // a FUSE file system without this operation
     case E2BIG:       // more attributes than the kernel can list
     case EBUSY:       // bind-mounted file
     case EROFS:       // the same, in a read-only directory
@@ -86,7 +91,8 @@ Result<void> LocalFileSystem::check_writable(PathView path, const Target& target
 Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, const Target& target) const {
   if (target.exists) {
     if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
-    if (target.status.st_nlink > 1) return nullptr;  // a rename would separate the file from its hard links
+    // A rename would separate the file from its hard links. A lock file must not change any other file.
+    if (target.status.st_nlink > 1 && !is_lock_file_name(path.name())) return nullptr;
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
                                          target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
@@ -131,11 +137,14 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
 }
 
 Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathView path, Target target,
-                                                       const DataSource& data) {
+                                                       const DataSource& data, bool compared) {
   auto temp = make_temp(path, target);
   if (!temp) return std::unexpected(std::move(temp.error()));
-  Staged staged{.path = path, .target = std::move(target), .temp = std::move(*temp), .result = {}};
+  Staged staged{
+      .path = path, .target = std::move(target), .temp = std::move(*temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
+    const auto lock = compared ? nullptr : EntryLock::acquire(files_, call.ctx, path, staged.target.entry);
+    if (!lock) return std::unexpected(lock.error());
     auto written = rewrite_in_place(call, path, staged.target, data);
     if (!written) return std::unexpected(std::move(written.error()));
     staged.result = std::move(*written);
@@ -161,7 +170,8 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, 
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
     struct stat status = {};
-    const int found = stat_entry(files_, *entry, status);
+    int found = stat_entry(files_, *entry, status);
+    if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(*entry);
     if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
     if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
     auto staged = stage(call, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
@@ -181,13 +191,59 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, 
   return stage(call, path, std::move(*target), data);
 }
 
+int LocalFileSystem::clear_lock_name(const NamedEntry& entry) const {
+  // Without this lock, a second process could remove the lock file that the first one has created since.
+  WriteOnlyLock lock(files_, entry.dir_fd, hash64(entry.name));
+  struct stat status = {};
+  int result = lock.try_lock();
+  if (result == 0) result = stat_entry(files_, entry, status);
+  if (result < 0 || may_be_lock_file(status)) return result == -EAGAIN ? 0 : result;
+  if (S_ISDIR(status.st_mode) || S_ISREG(status.st_mode)) {  // it may contain a user's data
+    const std::string visible = fmt::format("not-a-lock-{:016x}", random_u64());
+    result = files_.renameat2(entry.dir_fd, entry.name.c_str(), entry.dir_fd, visible.c_str(), 0);
+  } else {
+    result = files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0);
+  }
+  return result < 0 ? result : -ENOENT;
+}
+
+Result<bool> LocalFileSystem::rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock) {
+  const NamedEntry& entry = staged.target.entry;
+  const char* const name = entry.name.c_str();
+  TempFile& temp = *staged.temp;
+  bool exists = staged.target.exists || !ctx.expected_version.empty();
+  int result = staged.exclusive ? temp.rename_to(name, /*exclusive=*/true) : -EEXIST;
+  for (int attempt = 0; !staged.exclusive && result == -EEXIST && attempt < kMaxPublishAttempts; ++attempt) {
+    if (!staged.compared && (exists || attempt > 0)) {
+      auto locked = EntryLock::acquire(files_, ctx, staged.path, entry);
+      if (!locked) return std::unexpected(std::move(locked.error()));
+      lock = *std::move(locked);
+      exists = lock->exists();
+    }
+    // A missing file cannot be locked, so the rename must not replace one that has appeared since.
+    result = temp.try_rename(name, /*exclusive=*/!exists);
+    if (exists && allows_rewrite(result)) return false;
+    if (exists) break;
+    // Without an exclusive rename, look for such a file once more, and then use a plain rename, a link or a copy.
+    if (is_unsupported(result)) result = lock == nullptr ? -EEXIST : temp.try_rename(name, /*exclusive=*/false);
+    if (is_unsupported(result)) result = temp.rename_to(name, /*exclusive=*/true);
+  }
+  if (result < 0) return fail_errno(result, staged.path);
+  if (!temp.was_renamed() && durability_of(staged.path) != Durability::none) {  // it may have been copied
+    if (auto synced = check_synced(syncer_.sync_file(temp.fd()), staged.path); !synced) {
+      return std::unexpected(std::move(synced.error()));
+    }
+  }
+  return true;
+}
+
 Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories) {
   if (staged.temp == nullptr) return std::move(staged.result);
   const PathView path = staged.path;
   const NamedEntry& entry = staged.target.entry;
   TempFile& temp = *staged.temp;
   RAGFS_PAUSE_POINT("localfs.before_rename");
-  // The file lock excludes other compare-and-swaps, but not a plain write of another process during the sync.
+  // The EntryLock does not exclude other programs, which may have written during the sync.
   if (staged.compared) {
     struct stat now = {};
     const int found = stat_entry(files_, entry, now);
@@ -196,19 +252,21 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
       return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
     }
   }
-  int result = temp.rename_to(entry.name.c_str(), staged.exclusive);
-  if (result < 0 && staged.target.exists && allows_rewrite(result)) {
+  EntryLock::Held lock;
+  const Result<bool> renamed = rename_into_place(call.ctx, staged, lock);
+  if (!renamed) return std::unexpected(renamed.error());
+  if (!*renamed) {
     const auto read = [&](uint64_t offset, uint64_t size) { return read_range(path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
     return rewrite_in_place(call, path, staged.target, {staged.result.bytes, read});
   }
-  if (result < 0) return fail_errno(result, path);
+  lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.
   if (stale_temp_dirs_.take(path.parent())) remove_stale_temps(entry.dir_fd, ".");
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
-  result = stat_fd(files_, temp.fd(), status);
+  int result = stat_fd(files_, temp.fd(), status);
   const int closed = temp.close();
   if (result == 0) result = closed;
   if (result < 0) return fail_errno(result, path);

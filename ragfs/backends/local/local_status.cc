@@ -44,4 +44,9 @@ bool same_state(const struct stat& a, const struct stat& b) {
   return a.st_size == b.st_size && to_ns(a.st_mtim) == to_ns(b.st_mtim) && to_ns(a.st_ctim) == to_ns(b.st_ctim);
 }
 
+bool may_be_lock_file(const struct stat& status) {
+  constexpr off_t kMaxTokenBytes = 4096;
+  return S_ISREG(status.st_mode) && status.st_size <= kMaxTokenBytes;
+}
+
 }  // namespace ragfs

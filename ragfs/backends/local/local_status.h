@@ -26,4 +26,7 @@ std::string version_of(const struct stat& status);
 // Returns whether two stat results of the same file have equal size, mtime and ctime.
 bool same_state(const struct stat& a, const struct stat& b);
 
+// Whether an entry with the name of a path-lock file can hold a token.
+bool may_be_lock_file(const struct stat& status);
+
 }  // namespace ragfs

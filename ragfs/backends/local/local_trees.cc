@@ -47,6 +47,11 @@ std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to
     case EBUSY:
       return fail(ErrorCode::invalid_operation, fmt::format("{} or {} is a mount point", from.text(), to.text()),
                   EBUSY);
+    case ENOSYS:
+    case EOPNOTSUPP:
+      return fail_client_safe(
+          ErrorCode::not_supported,
+          fmt::format("{}: this file system cannot rename; copy it and remove the original", from.text()));
     default: return fail_errno(negated_errno, from);
   }
 }
@@ -57,6 +62,39 @@ Result<Path> resolve_ancestors(const LocalPaths& paths, const Context& ctx, Path
   const Result<Path> parent = paths.real_path(ctx, path.parent());
   if (!parent) return parent;
   return Path::join(*parent, entry.name);
+}
+
+// Unlinks the entries of the directory `dir_fd`, and calls `on_directory` for each subdirectory. Returns the number of
+// entries or a negated errno.
+int64_t unlink_each(PosixFiles& files, int dir_fd, const std::function<int(const char*)>& on_directory) {
+  int64_t count = 0;
+  DirReader reader(files, dir_fd);
+  for (; const char* const name = reader.next(); ++count) {
+    int result = retry_interrupted([&] { return files.unlinkat(dir_fd, name, 0); });
+    if (result == -EISDIR) result = on_directory(name);
+    if (result < 0 && result != -ENOENT && result != -ENOTEMPTY) return result;
+  }
+  return reader.error() < 0 ? reader.error() : count;
+}
+
+// Removes a directory whose path is too long to be named, as renames can make it. Each pass moves its grandchildren up
+// by one level, so any depth needs two descriptors. Returns 0 or a negated errno.
+int remove_by_flattening(PosixFiles& files, TempNames& names, Deadline deadline, int parent_fd, const char* name) {
+  for (int64_t count = 1; count != 0;) {
+    const OwnedFd top = open_subdirectory(files, parent_fd, name);
+    if (!top) return top.get();
+    count = unlink_each(files, top.get(), [&](const char* child) {
+      if (deadline.expired()) return -ETIMEDOUT;
+      const OwnedFd dir = open_subdirectory(files, top.get(), child);
+      if (!dir) return dir.get();
+      const int64_t moved = unlink_each(files, dir.get(), [&](const char* grandchild) {
+        return files.renameat2(dir.get(), grandchild, top.get(), names.next().c_str(), 0);
+      });
+      return moved < 0 ? static_cast<int>(moved) : files.unlinkat(top.get(), child, AT_REMOVEDIR);
+    });
+    if (count < 0) return static_cast<int>(count);
+  }
+  return files.unlinkat(parent_fd, name, AT_REMOVEDIR);
 }
 
 }  // namespace
@@ -94,6 +132,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
   if (TempNames::in_path(path)) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
+  if (auto allowed = check_directory_mode(call.ctx, parent, mode, /*is_root=*/false); !allowed) return allowed;
   // Find the deepest existing ancestor and create the missing ones below it. Retry after concurrent changes.
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     PathView current = parent;
@@ -149,7 +188,9 @@ Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView pat
   auto entry = open_parent_of_existing(paths_, call, path);
   if (!entry) return std::unexpected(std::move(entry.error()));
   const char* const name = entry->name.c_str();
-  int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });
+  const auto lock = EntryLock::acquire(files_, call.ctx, path, *entry);
+  if (!lock) return std::unexpected(lock.error());
+  int result = (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
   if (result == -EISDIR) {
     const auto remove_dir = [&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); };
     result = retry_interrupted(remove_dir);
@@ -175,7 +216,11 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
     if (!entry) return std::unexpected(std::move(entry.error()));
     const char* const name = entry->name.c_str();
     for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
-      int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // does not follow links
+      // Files below a directory need no lock. If a compare-and-swap brings one back, it is removed again.
+      const auto lock = EntryLock::acquire(files_, call.ctx, path, *entry);
+      if (!lock) return std::unexpected(lock.error());
+      int result =
+          (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
       if (result == -EISDIR) {
         const Result<Path> real = resolve_ancestors(paths_, call.ctx, path, *entry);
         if (!real) return std::unexpected(real.error());
@@ -240,7 +285,13 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
       if (result == 0) removed_any = true;
       if (result == 0 || result == -ENOENT) continue;
       auto child = Path::join(dir_path, name);
-      if (!child) return std::unexpected(std::move(child.error()));
+      if (result == -EISDIR && (!child || TempNames::is_temp(name))) {
+        const int removed = remove_by_flattening(files_, temp_names_, call.ctx.deadline, dir_fd, name);
+        if (removed < 0 && removed != -ENOENT) return fail_errno(removed, dir_path);
+        removed_any = true;
+        continue;
+      }
+      if (!child) return fail_errno(result, dir_path);
       if (result != -EISDIR) return fail_errno(result, *child);
       subdirs.push_back(std::move(*child));
     }
@@ -309,6 +360,8 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
                                            const struct stat& source, PathView to, const NamedEntry& new_entry) {
   const char* const old_name = old_entry.name.c_str();
   const char* const new_name = new_entry.name.c_str();
+  auto lock = EntryLock::acquire(files_, ctx, from, old_entry, &new_entry);
+  if (!lock) return std::unexpected(std::move(lock.error()));
   struct stat target = {};
   if (source.st_nlink > 1 && !S_ISDIR(source.st_mode) &&
       files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW) == 0 && target.st_ino == source.st_ino &&
@@ -343,6 +396,7 @@ Result<void> LocalFileSystem::rename_entry(const Context& ctx, PathView from, co
       result = 0;
     }
   }
+  lock->reset();
   if (result < 0) return fail_rename(result, from, to);
   if (durability != Durability::sync) return {};
   DirectorySyncs directories(syncer_);

@@ -20,23 +20,6 @@
 namespace ragfs {
 namespace {
 
-// Releases the lock of a compare-and-swap. Closing the descriptor is not enough if a child of fork() has a copy.
-class ScopedUnlock {
- public:
-  explicit ScopedUnlock(int fd) : fd_(fd) {}
-  ScopedUnlock(const ScopedUnlock&) = delete;
-  ScopedUnlock& operator=(const ScopedUnlock&) = delete;
-  ~ScopedUnlock() {
-    struct flock lock = {};
-    lock.l_type = F_UNLCK;
-    if (fd_ >= 0) (void)::fcntl(fd_, F_OFD_SETLK, &lock);
-  }
-  void dismiss() { fd_ = -1; }
-
- private:
-  int fd_;
-};
-
 constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::max());
 constexpr int64_t kMaxClockTickMs = 2'000;  // the coarsest file times in use (FAT)
 
@@ -82,7 +65,7 @@ Result<void> LocalFileSystem::sync(const Context& ctx, PathView path) {
 
 // The kernel's clock for file times advances only every few milliseconds, so two different contents could get the same
 // version. An explicit mtime has nanosecond resolution.
-int LocalFileSystem::update_mtime(int fd) const {
+int LocalFileSystem::set_mtime(int fd) const {
   const int64_t now_ns = Clock::system().wall_ns();
   const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
                                     {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
@@ -99,6 +82,34 @@ int LocalFileSystem::update_mtime(int fd) const {
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   return result;
+}
+
+int LocalFileSystem::update_mtime(int fd) const {
+  const int result = set_mtime(fd);
+  return is_unsupported(result) ? 0 : result;
+}
+
+Result<void> LocalFileSystem::check_directory_mode(const Context& ctx, PathView path, uint32_t mode, bool is_root) {
+  const uint32_t needed = ctx.is_confined() ? S_IRWXU : is_root ? S_IRUSR | S_IXUSR : 0;
+  if ((mode & needed) == needed) return {};
+  return fail_client_safe(
+      ErrorCode::permission_denied,
+      fmt::format("{}: RAGFS must keep its access to this directory; include {:o} (octal) in the mode", path.text(),
+                  needed));
+}
+
+Result<LocalFileSystem::LockedFile> LocalFileSystem::lock_existing(TrackedCall& call, PathView path) const {
+  auto target = paths_.find_target(call, path);
+  if (!target) {
+    if (is_absence(target.error().code) || TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
+    // Without /proc, the entry behind a link is unknown. If the link leaves the root, opening it fails too.
+    if (target.error().sys_errno == EXDEV) return LockedFile();
+    return std::unexpected(std::move(target.error()));
+  }
+  auto lock = EntryLock::acquire(files_, call.ctx, path, target->entry);
+  if (!lock) return std::unexpected(std::move(lock.error()));
+  if (!(*lock)->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
+  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
 }
 
 Result<void> LocalFileSystem::begin_change(TrackedCall& call, PathView path, const OpenFile& file) const {
@@ -151,6 +162,7 @@ FlaggedResult<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, ui
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
+    if (auto allowed = check_directory_mode(ctx, path, mode, /*is_root=*/false); !allowed) return allowed;
     const int created = make_directory(*entry, mode);
     if (created == -ENOENT) return std::unexpected(paths_.lookup_error(created, path));
     if (created < 0) return fail_errno(created, path);
@@ -184,6 +196,8 @@ Result<FileMeta> LocalFileSystem::finish_change(PathView path, const OpenFile& f
 Result<WriteResult> LocalFileSystem::write_in_place(TrackedCall& call, PathView path, std::string_view data,
                                                     uint64_t offset, WriteFlag flag) {
   const bool append = flag == WriteFlag::append;
+  auto locked = lock_existing(call, path);
+  if (!locked) return std::unexpected(std::move(locked.error()));
   auto file = open_file(call, path, append ? O_WRONLY | O_APPEND : O_WRONLY);
   if (!file) return std::unexpected(std::move(file.error()));
   if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
@@ -204,6 +218,7 @@ Result<WriteResult> LocalFileSystem::write_in_place(TrackedCall& call, PathView 
   }
   auto meta = finish_change(path, *file);
   if (!meta) return std::unexpected(std::move(meta.error()));
+  locked->lock.reset();
   if (auto synced = sync_change(path, fd); !synced) return std::unexpected(std::move(synced.error()));
   if (const int closed = file->fd.close(); closed < 0) return fail_errno(closed, path);
   return WriteResult{.bytes = data.size(), .meta = std::move(*meta)};
@@ -211,6 +226,8 @@ Result<WriteResult> LocalFileSystem::write_in_place(TrackedCall& call, PathView 
 
 FlaggedResult<void> LocalFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    auto locked = lock_existing(call, path);
+    if (!locked) return std::unexpected(std::move(locked.error()));
     auto file = open_file(call, path, O_WRONLY);
     if (!file) return std::unexpected(std::move(file.error()));
     if (size > kMaxOffset) {
@@ -221,6 +238,7 @@ FlaggedResult<void> LocalFileSystem::truncate(const Context& ctx, PathView path,
     if (result < 0) return fail_errno(result, path);
     auto meta = finish_change(path, *file);
     if (!meta) return std::unexpected(std::move(meta.error()));
+    locked->lock.reset();
     return sync_change(path, file->fd.get());
   });
 }
@@ -235,7 +253,7 @@ FlaggedResult<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
     }
     if (!file) return std::unexpected(std::move(file.error()));
     if (file->status.st_nlink > 1) call.flags.aliased = true;
-    const int result = update_mtime(file->fd.get());
+    const int result = set_mtime(file->fd.get());
     if (result < 0) return fail_errno(result, path);
     return sync_change(path, file->fd.get());
   });
@@ -256,6 +274,12 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
           fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
                       path.text()));
     }
+    if (auto allowed = is_dir ? check_directory_mode(ctx, path, mode, paths_.is_root(status)) : Result<void>();
+        !allowed) {
+      return allowed;
+    }
+    const auto locked = is_dir ? LockedFile() : lock_existing(call, path);
+    if (!locked) return std::unexpected(locked.error());
     // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
     if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) call.flags.aliased = true;
     auto opened = paths_.open(call, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
@@ -298,41 +322,14 @@ Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_com
   }
   if (!target->exists) return std::nullopt;
   if (auto allowed = check_writable(path, *target); !allowed) return std::unexpected(std::move(allowed.error()));
-  OwnedFd fd = open_entry(files_, target->entry, O_RDWR);
-  if (fd.get() == -ENOENT) return std::nullopt;
-  if (!fd) return fail_errno(fd.get(), path);
-  ForkGuard fork_guard = close_on_fork(fd.get());  // a child must not keep the lock if this process is killed
-  // An open-file-description lock: it excludes other threads, and the fcntl locks of other programs.
-  struct flock lock = {};
-  lock.l_type = F_WRLCK;
-  lock.l_whence = SEEK_SET;
-  lock.l_len = RewriteLock::kOffset;  // all bytes before the one that RewriteLock locks
-  const int locked = retry_interrupted([&] { return files_.try_lock(fd.get(), &lock); });
-  if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
-  if (locks_are_unsupported(locked)) {
-    return fail(
-        ErrorCode::not_supported,
-        fmt::format("{}: compare-and-swap needs file locks (F_OFD_SETLK), which this file system lacks", path.text()),
-        -locked);
-  }
-  if (locked < 0) return fail_errno(locked, path);
-  ScopedUnlock unlock(fd.get());
-  // The previous lock holder may have replaced the file. Check that the name still refers to the locked inode.
-  struct stat opened = {};
-  struct stat named = {};
-  int result = stat_fd(files_, fd.get(), opened);
-  if (result < 0) return fail_errno(result, path);
-  result = stat_entry(files_, target->entry, named);
-  if (result == -ENOENT) return std::nullopt;
-  if (result < 0) return fail_errno(result, path);
-  if (opened.st_ino != named.st_ino || opened.st_dev != named.st_dev) return std::nullopt;
-  if (static_cast<uint64_t>(opened.st_size) != expected.size()) return std::nullopt;
-  auto content = read_range(path, fd.get(), 0, expected.size());
+  auto lock = EntryLock::try_acquire_contents(files_, call.ctx, path, target->entry);
+  if (!lock) return std::unexpected(std::move(lock.error()));
+  if (*lock == nullptr || static_cast<uint64_t>((*lock)->status().st_size) != expected.size()) return std::nullopt;
+  auto content = read_range(path, (*lock)->fd(), 0, expected.size());
   if (!content) return std::unexpected(std::move(content.error()));
   if (content->view() != expected) return std::nullopt;
-  target->status = opened;
-  unlock.dismiss();
-  return LockedFile{.target = std::move(*target), .fd = std::move(fd), .fork_guard = std::move(fork_guard)};
+  target->status = (*lock)->status();
+  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
 }
 
 FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -342,17 +339,20 @@ FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathV
     if (!compared) return std::unexpected(std::move(compared.error()));
     std::optional<LockedFile>& found = *compared;
     if (!found) return false;
-    const ScopedUnlock unlock(found->fd.get());
-    if (is_lock_file_name(path.name()) && replacement.size() == expected.size()) {
+    if (is_lock_file_name(path.name()) && replacement.size() == expected.size() && found->target.status.st_nlink == 1) {
       // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
-      const WriteProgress progress = pwrite_fully(files_, found->fd.get(), replacement, 0);
+      const WriteProgress progress = pwrite_fully(files_, found->lock->fd(), replacement, 0);
       if (progress.error != 0) return fail_errno(progress.error, path);
       return true;
     }
     RAGFS_PAUSE_POINT("localfs.compared");
-    Result<Staged> staged = stage(call, path, std::move(found->target), source_of(replacement));
-    if (staged) staged->compared = true;
-    auto written = commit_one(call, std::move(staged));
+    // `found` keeps the directory open, because the lock uses it.
+    const NamedEntry& entry = found->target.entry;
+    Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
+                  .exists = true,
+                  .status = found->target.status};
+    auto written = commit_one(call, stage(call, path, std::move(target), source_of(replacement), /*compared=*/true));
+    if (!written && written.error().code == ErrorCode::not_found) return false;  // its directory was removed
     if (!written) return std::unexpected(std::move(written.error()));
     return true;
   });
@@ -364,9 +364,9 @@ FlaggedResult<bool> LocalFileSystem::compare_and_remove(const Context& ctx, Path
     if (!compared) return std::unexpected(std::move(compared.error()));
     const std::optional<LockedFile>& found = *compared;
     if (!found) return false;
-    const ScopedUnlock unlock(found->fd.get());
     const NamedEntry& entry = found->target.entry;
     const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
+    if (result == -ENOENT) return false;
     if (result < 0) return fail_errno(result, path);
     if (auto synced = sync_parent(path, entry.dir_fd); !synced) return std::unexpected(std::move(synced.error()));
     return true;

@@ -12,6 +12,7 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kMaxRewriteWaitMs = 30'000;
+constexpr int64_t kMaxReaderWaitMs = 5'000;
 constexpr std::chrono::microseconds kRewritePollInterval(200);
 
 struct flock rewrite_range(short type) {
@@ -32,13 +33,16 @@ bool locks_are_unsupported(int result) {
 Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                           Deadline deadline) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWaitMs));
+  const Deadline readers_deadline = Deadline::in_ms(kMaxReaderWaitMs);
   // Polls, because a blocking fcntl() lock has no timeout.
   while (true) {
     struct flock range = rewrite_range(mode == Mode::shared ? F_RDLCK : F_WRLCK);
     int result = retry_interrupted([&] { return files.try_lock(fd, &range); });
-    if (mode == Mode::shared && (result == -EAGAIN || result == -EACCES) && files.get_lock(fd, &range) == 0 &&
-        range.l_type != F_UNLCK && range.l_start != kOffset) {
-      result = 0;  // another program has locked the whole file, which also blocks rewrites
+    if ((result == -EAGAIN || result == -EACCES) && files.get_lock(fd, &range) == 0 && range.l_type != F_UNLCK) {
+      const bool is_foreign = range.l_start != kOffset;
+      // Another program's write lock also blocks rewrites. Read access must not be enough to block them.
+      if (mode == Mode::shared && is_foreign) result = 0;
+      if (range.l_type == F_RDLCK && (is_foreign || readers_deadline.expired())) result = 0;
     }
     if (result == 0 || locks_are_unsupported(result)) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
     if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);

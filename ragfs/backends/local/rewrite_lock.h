@@ -28,6 +28,7 @@ class RewriteLock {
   // Waits until the deadline, and for 30 s at most. `fd` must outlive the lock. Errors: would_block, io.
   // If a program other than RAGFS has locked the whole file, Mode::shared succeeds at once without a lock, because that
   // program's lock also blocks rewrites. If locks_are_unsupported(), both modes succeed without a lock.
+  // So does Mode::exclusive if another program has a read lock, or after it has waited 5 s for a reader.
   static Result<std::unique_ptr<RewriteLock>> acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                       Deadline deadline);
   // Returns whether a rewrite is in progress.

@@ -158,7 +158,7 @@ int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& st
   if (is_top) {
     const OwnedFd marker(files_, retry_interrupted([&] {
                            return files_.openat(to.get(), marker_name_.c_str(),
-                                                O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
+                                                O_WRONLY | O_CREAT | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
                          }));
     if (!marker) return marker.get();
     (void)files_.futimens(marker.get(), nullptr);  // each attempt postpones the marker's removal as stale

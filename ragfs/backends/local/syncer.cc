@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/backends/local/stable_read.h"
+#include "ragfs/backends/local/temp_files.h"
 
 namespace ragfs {
 namespace {
@@ -22,8 +23,9 @@ OwnedFd reopen_directory(PosixFiles& files, int dir_fd) {
 
 Result<void> check_synced(int result, PathView path) {
   if (result == 0) return {};
-  const std::string_view advice = result == -EINVAL ? "this file system cannot sync it; lower the mount's durability"
-                                                    : "the change may not be on the disk";
+  const std::string_view advice = is_unsupported(result)
+                                      ? "this file system cannot sync it; lower the mount's durability"
+                                      : "the change may not be on the disk";
   Error error = error_from_errno(-result, fmt::format("{}: sync failed ({})", path.text(), advice));
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
   error.client_safe = true;

@@ -28,11 +28,6 @@ constexpr int kMaxNameAttempts = 4;  // a name is taken only if two random insta
 
 bool is_hex(std::string_view text) { return text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
 
-// Returns whether the kernel or the file system may lack a call, or a seccomp filter may have denied it.
-bool is_unsupported(int result) {
-  return result == -EINVAL || result == -ENOSYS || result == -EOPNOTSUPP || result == -EPERM;
-}
-
 // A PID is meaningful only within one boot and one PID namespace.
 std::string machine_token() {
   std::string boot;
@@ -53,6 +48,10 @@ bool has_exited(pid_t pid) {
 }
 
 }  // namespace
+
+bool is_unsupported(int result) {
+  return result == -EINVAL || result == -ENOSYS || result == -EOPNOTSUPP || result == -EPERM;
+}
 
 TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
 
@@ -124,15 +123,16 @@ TempFile::~TempFile() {
   if (!temp_name_.empty()) (void)retry_interrupted([&] { return files_.unlinkat(dir_fd_, temp_name_.c_str(), 0); });
 }
 
+int TempFile::try_rename(const char* name, bool exclusive) {
+  const unsigned flags = exclusive ? 1 : 0;  // RENAME_NOREPLACE
+  const int result =
+      retry_interrupted([&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, flags); });
+  if (result == 0) temp_name_.clear();
+  return result == -EXDEV ? -EOPNOTSUPP : result;  // within one directory, it can mean nothing else
+}
+
 int TempFile::rename_to(const char* name, bool exclusive) {
-  constexpr unsigned kNoReplace = 1;  // RENAME_NOREPLACE
-  const auto rename = [&](unsigned flags) {
-    const int renamed =
-        retry_interrupted([&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, flags); });
-    if (renamed == 0) temp_name_.clear();
-    return renamed;
-  };
-  int result = rename(exclusive ? kNoReplace : 0);
+  int result = try_rename(name, exclusive);
   if (!exclusive || !is_unsupported(result)) return result;
   // RENAME_NOREPLACE is unsupported. Use linkat, which also fails if `name` exists. The destructor then removes the
   // temporary name.
@@ -140,11 +140,17 @@ int TempFile::rename_to(const char* name, bool exclusive) {
   if (!is_unsupported(result)) return result;
   // There are no hard links either, as on many FUSE file systems. O_EXCL still selects one winner, but readers can see
   // an empty file until the rename.
-  const OwnedFd reserved(files_, retry_interrupted([&] {
-                           return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-                         }));
+  OwnedFd reserved(files_, retry_interrupted([&] {
+                     return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+                   }));
   if (!reserved) return reserved.get();
-  result = rename(0);
+  result = try_rename(name, /*exclusive=*/false);
+  if (struct stat status = {}; is_unsupported(result) && fd_) {
+    // Nothing can be renamed, so the reserved file takes the place of this one.
+    result = files_.fstat(fd_.get(), &status);
+    if (result == 0) result = copy_bytes(files_, fd_.get(), reserved.get(), static_cast<uint64_t>(status.st_size));
+    if (result == 0) fd_ = std::move(reserved);
+  }
   if (result < 0) (void)files_.unlinkat(dir_fd_, name, 0);
   return result;
 }

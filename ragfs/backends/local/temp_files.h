@@ -20,6 +20,9 @@
 
 namespace ragfs {
 
+// Returns whether the kernel or the file system may lack a call, or a seccomp filter may have denied it.
+bool is_unsupported(int result);
+
 class TempNames {
  public:
   TempNames();
@@ -27,7 +30,7 @@ class TempNames {
   std::string next();
 
   // Returns a name that depends only on `id`, so that another process can find the file. It is used for the marker of
-  // an unfinished move (stepwise_move.h). The name contains no PID, so the file becomes stale only by age.
+  // an unfinished move (stepwise_move.h) and for WriteOnlyLock. It has no PID, so the file becomes stale only by age.
   static std::string fixed(uint64_t id);
 
   // Returns whether `name` has the form of a temporary file's name.
@@ -71,7 +74,10 @@ class TempFile {
   int fd() const { return fd_.get(); }
   // Renames the file to `name`. An existing file is replaced, or gives -EEXIST if `exclusive` is set. Returns 0 or a
   // negated errno.
+  int try_rename(const char* name, bool exclusive);
+  // The same, but an unsupported exclusive rename falls back to a hard link or a copy. fd() then refers to the copy.
   int rename_to(const char* name, bool exclusive);
+  bool was_renamed() const { return temp_name_.empty(); }
   int close() { return fd_.close(); }
 
  private:

@@ -3,23 +3,28 @@
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/eventfd.h>
+#include <unistd.h>
 
 #include <array>
 #include <atomic>
 #include <optional>
 #include <system_error>
 #include <thread>
-#include <tuple>
 
+#include "ragfs/base/sync.h"
 #include "ragfs/coordination/watch/watched_tree.h"
 
 namespace ragfs {
 
+// An event is always in the kernel's queue, or `is_handling_` is set, or on_change has seen it. It passes through these
+// states in this order, and is_idle() tests them in the same order, so it cannot miss an event. A caller that finds one
+// waits for a round of the thread that began after its call.
 class DirectoryWatcher::Impl {
  public:
   Impl(std::string root, WatchHandlers handlers, WatchOptions options)
       : root_(std::move(root)), handlers_(std::move(handlers)), options_(std::move(options)) {
-    wakeup_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
+    wakeup_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+    events_ = OwnedFd(PosixFiles::system(), ::fcntl(wakeup_.get(), F_DUPFD_CLOEXEC, 0));
     start();
     try {
       thread_ = std::jthread([this] { run(); });
@@ -33,19 +38,52 @@ class DirectoryWatcher::Impl {
     if (wakeup_) ::eventfd_write(wakeup_.get(), 1);
   }
 
+  Progress catch_up(int64_t timeout_ms) {
+    if (is_watching_ && !is_idle()) {
+      const Deadline deadline = Deadline::in_ms(timeout_ms);
+      const uint64_t request = ++requests_;
+      ::eventfd_write(wakeup_.get(), 1);
+      const MutexLock lock(mutex_);
+      while (answered_ < request && round_ended_.wait_until(mutex_, deadline)) {
+      }
+      if (answered_ < request) return Progress::behind;
+    }
+    return is_watching_ ? Progress::current : Progress::unwatched;
+  }
+
+  void close_in_child() { events_.close(); }
+
  private:
+  static constexpr uint64_t kNothingDeferred = UINT64_MAX;
   static constexpr size_t kFirstScanDirectories = 1'000;
   static constexpr size_t kScanStepDirectories = 250;  // events wait meanwhile
   static constexpr size_t kMaxDeferredChanges = 16'384;
   static constexpr size_t kMaxUnmergedChanges = 64;
-  static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced. Move it back, or mount it again.";
-  // No event reports that an ancestor has moved, or that a directory that is still open has been removed.
+  static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced.";
+  // No event reports a new mount, the move of an unreadable ancestor, or the removal of a directory that is still open.
   static constexpr int kRootCheckMs = 500;
+
+  uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
+
+  bool is_idle() const {
+    if (queued_event_bytes(events_.get()) > 0 || is_handling_) return false;
+    const uint64_t deferred_at = deferred_at_;
+    return deferred_at == kNothingDeferred || (deferred_at != 0 && deferred_at == log_position());
+  }
+
+  void drop_tree() {
+    ::dup3(wakeup_.get(), events_.get(), O_CLOEXEC);
+    tree_.reset();
+    changes_.clear();
+  }
 
   void set_state(std::string reason) {
     if (state_ == reason) return;
     state_ = reason;
+    // Callers of catch_up() must wait whenever the handler's owner may rely on events.
+    if (state_->empty()) is_watching_ = true;
     handlers_.on_state(std::move(reason));
+    is_watching_ = state_->empty();
   }
 
   // A retry keeps the reason of the failure until it has succeeded.
@@ -56,8 +94,7 @@ class DirectoryWatcher::Impl {
 
   void give_up(std::string_view cause) {
     set_state(fmt::format("cannot watch {} for changes: {}", root_, cause));
-    tree_.reset();
-    changes_.clear();
+    drop_tree();
     retry_at_ = Deadline::in_ms(options_.retry_ms);
   }
 
@@ -86,13 +123,16 @@ class DirectoryWatcher::Impl {
   }
 
   void start() {
-    tree_.reset();
-    changes_.clear();
-    if (!open_root() || !check_root()) return;
+    drop_tree();
+    if (!open_root()) return;
     Result<std::unique_ptr<WatchedTree>> tree = WatchedTree::open(root_fd_.get(), options_.limits);
     if (!tree) return give_up(tree.error().message);
     tree_ = std::move(*tree);
-    scan(kFirstScanDirectories);
+    if (::dup3(tree_->fd(), events_.get(), O_CLOEXEC) < 0) {
+      return give_up("no descriptor was left. Raise ulimit -n, and mount it again.");
+    }
+    tree_->watch_ancestors(root_);
+    if (check_root()) scan(kFirstScanDirectories);
   }
 
   void scan(size_t max_directories) {
@@ -122,16 +162,20 @@ class DirectoryWatcher::Impl {
   }
 
   void step() {
-    if (!check_root()) return;
-    if (!tree_->read_events(changes_) || changes_.size() > kMaxDeferredChanges) {
+    is_handling_ = queued_event_bytes(tree_->fd()) > 0;
+    if ((is_handling_ && !tree_->read_events(changes_)) || changes_.size() > kMaxDeferredChanges) {
       report_incomplete();
       return start();
     }
+    if (tree_->take_ancestor_event()) tree_->watch_ancestors(root_);  // a link may be a new one
+    if (!check_root()) return;
+    const uint64_t position = changes_.empty() ? 0 : log_position();
     // A directory is reported after it is watched, or else a change between the report and the watch would be missed.
     deliver(false);
     scan(kScanStepDirectories);
     deliver(true);
     merge_deferred();
+    deferred_at_ = changes_.empty() ? kNothingDeferred : position;
   }
 
   int wait_ms() const {
@@ -145,12 +189,18 @@ class DirectoryWatcher::Impl {
     while (true) {
       std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {tree_ ? tree_->fd() : -1, POLLIN, 0}}};
       ::poll(fds.data(), fds.size(), wait_ms());
+      if (eventfd_t count = 0; fds[0].revents != 0) ::eventfd_read(wakeup_.get(), &count);
       if (stopping_) return;
+      const uint64_t requests = requests_;
       if (tree_ != nullptr) {
         step();
       } else if (retry_at_.expired()) {
         start();
       }
+      is_handling_ = false;
+      const MutexLock lock(mutex_);
+      answered_ = requests;
+      round_ended_.notify_all();
     }
   }
 
@@ -158,7 +208,15 @@ class DirectoryWatcher::Impl {
   const WatchHandlers handlers_;
   const WatchOptions options_;
   OwnedFd wakeup_;
+  OwnedFd events_;  // a copy of the present inotify descriptor, whose number never changes
   std::atomic<bool> stopping_{false};
+  std::atomic<bool> is_watching_{false};
+  std::atomic<bool> is_handling_{false};
+  std::atomic<uint64_t> deferred_at_{kNothingDeferred};  // log_position() before the last delivery
+  std::atomic<uint64_t> requests_{0};                    // of catch_up()
+  Mutex mutex_;
+  CondVar round_ended_;
+  uint64_t answered_ RAGFS_GUARDED_BY(mutex_) = 0;
   // Only the thread uses these, once it has started.
   OwnedFd root_fd_;
   std::unique_ptr<WatchedTree> tree_;  // nullptr after a failure
@@ -173,6 +231,10 @@ DirectoryWatcher::DirectoryWatcher(std::string root, WatchHandlers handlers, Wat
 
 DirectoryWatcher::~DirectoryWatcher() = default;
 
-void DirectoryWatcher::abandon_in_child() noexcept { std::ignore = impl_.release(); }
+DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { return impl_->catch_up(timeout_ms); }
+
+void DirectoryWatcher::abandon_in_child() noexcept {
+  if (impl_ != nullptr) impl_.release()->close_in_child();
+}
 
 }  // namespace ragfs

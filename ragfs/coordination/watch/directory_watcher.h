@@ -8,8 +8,8 @@
 // Like localfs, a watcher keeps its root directory open. It fails if that directory is no longer at its path.
 // After a failure, it passes the reason to on_state and tries again later, unless it could not start its thread.
 // After lost events, it scans the tree again at once.
-// Thread safety: the handlers run in the constructor or on the watcher's own thread, one at a time. The object belongs
-// to one thread at a time.
+// Thread safety: the handlers run in the constructor or on the watcher's own thread, one at a time. catch_up() may be
+// called from any other thread.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +18,7 @@
 #include <optional>
 #include <string>
 
+#include "ragfs/context.h"
 #include "ragfs/coordination/watch/watch_budget.h"
 #include "ragfs/path.h"
 
@@ -37,6 +38,8 @@ struct WatchHandlers {
   // Optional. Returns a directory above `path` below which on_change defers everything, as during a recursive removal.
   // If many changes are deferred, those below it are replaced by one `directory_attributes`.
   std::function<std::optional<Path>(PathView path)> busy_directory = {};
+  // Optional; called from any thread. While it returns the same value, other than 0, deferred changes stay deferred.
+  std::function<uint64_t()> log_position = {};
 };
 
 struct WatchOptions {
@@ -52,6 +55,12 @@ class DirectoryWatcher {
   DirectoryWatcher(std::string root, WatchHandlers handlers, WatchOptions options = {});
   // No handler runs afterwards.
   ~DirectoryWatcher();
+
+  // `unwatched`: on_state has received a reason. `behind`: changes may still be unreported.
+  enum class Progress : uint8_t { current, unwatched, behind };
+  // Waits at most `timeout_ms` until on_change has seen all events that the kernel has queued. If there is none, it
+  // makes one system call and takes no lock.
+  Progress catch_up(int64_t timeout_ms);
   // For a child of fork(). Afterwards, the object must be neither used nor destroyed.
   void abandon_in_child() noexcept;
 

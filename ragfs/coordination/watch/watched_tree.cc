@@ -2,10 +2,12 @@
 
 #include <dirent.h>
 #include <fmt/format.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <array>
 #include <cstring>
+#include <filesystem>
 #include <vector>
 
 #include "ragfs/coordination/remote_file_system.h"
@@ -49,8 +51,27 @@ Result<std::unique_ptr<WatchedTree>> WatchedTree::open(int root_fd, const WatchL
     if (errno != EMFILE) return std::unexpected(error_from_errno(errno, "inotify"));
     return fail(ErrorCode::full, "no inotify instance is left. Raise fs.inotify.max_user_instances or ulimit -n.");
   }
+  if (int bytes = 0; ::ioctl(tree->fd(), FIONREAD, &bytes) != 0) {
+    return std::unexpected(error_from_errno(errno, "FIONREAD of inotify"));
+  }
   tree->fork_guard_ = close_on_fork(tree->fd());
   return tree;
+}
+
+int queued_event_bytes(int fd) {
+  int bytes = 0;
+  return ::ioctl(fd, FIONREAD, &bytes) == 0 ? bytes : 0;
+}
+
+void WatchedTree::watch_ancestors(const std::string& path) {
+  std::error_code error;
+  for (std::filesystem::path at : {std::filesystem::path(path), std::filesystem::canonical(path, error)}) {
+    for (; at.has_relative_path(); at = at.parent_path()) {
+      // IN_DELETE_SELF waits for the last user of a link, but its link count changes at once.
+      const uint32_t removal = has_type(AT_FDCWD, at.c_str(), S_IFLNK) ? IN_ATTRIB : IN_DELETE_SELF;
+      ::inotify_add_watch(inotify_.get(), at.c_str(), IN_MOVE_SELF | removal | IN_DONT_FOLLOW | IN_MASK_ADD);
+    }
+  }
 }
 
 Result<void> WatchedTree::scan(size_t max_directories) {
@@ -169,10 +190,17 @@ void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string
 
 bool WatchedTree::read_events(ChangeSet& changes) {
   std::array<char, kBufferBytes> buffer;
-  const ssize_t size = ::read(inotify_.get(), buffer.data(), buffer.size());
-  if (size < 0) return errno == EAGAIN || errno == EINTR;
+  for (ssize_t left = queued_event_bytes(fd()); left > 0;) {
+    const ssize_t size = ::read(fd(), buffer.data(), buffer.size());
+    if (size <= 0 || !handle_events({buffer.data(), static_cast<size_t>(size)}, changes)) return false;
+    left -= size;
+  }
+  return true;
+}
+
+bool WatchedTree::handle_events(std::string_view records, ChangeSet& changes) {
   std::vector<Path> directories;  // a copy, because an event can remove watches
-  for (const char* record = buffer.data(); record < buffer.data() + size;) {
+  for (const char* record = records.data(); record < records.data() + records.size();) {
     inotify_event event;
     std::memcpy(&event, record, sizeof event);
     const std::string_view name = event.len == 0 ? "" : record + sizeof event;
@@ -180,6 +208,7 @@ bool WatchedTree::read_events(ChangeSet& changes) {
     if ((event.mask & (IN_Q_OVERFLOW | IN_UNMOUNT)) != 0) return false;
     directories.clear();
     for (auto [next, last] = paths_.equal_range(event.wd); next != last; ++next) directories.push_back(next->second);
+    if (directories.empty() && (event.mask & IN_IGNORED) == 0) has_ancestor_event_ = true;
     for (const Path& directory : directories) handle_event(directory, event.mask, name, changes);
   }
   return budget_.reserve_watches(unscanned_.size()).has_value();

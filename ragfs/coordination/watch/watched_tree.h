@@ -20,6 +20,9 @@ namespace ragfs {
 
 using ChangeSet = std::set<std::pair<Path, WatchHandlers::Change>>;
 
+// Returns the size of the events that wait in an inotify instance; 0 for another kind of descriptor.
+int queued_event_bytes(int fd);
+
 class WatchedTree {
  public:
   // Watches nothing before scan(). `root_fd` must outlive the result. Errors: full (a limit), system errors.
@@ -31,11 +34,16 @@ class WatchedTree {
   bool is_complete() const { return unscanned_.empty(); }
   // Watches and lists up to `max_directories`. Errors: full (a limit), not_supported (the file system), system errors.
   Result<void> scan(size_t max_directories);
-  // Adds one batch of the waiting events to `changes`, without blocking. Returns false if events were lost.
+  // Makes a move or removal of the host path `path` or of its ancestors cause an event, as far as they are readable.
+  void watch_ancestors(const std::string& path);
+  // Whether such an event may have been read since the last call.
+  bool take_ancestor_event() { return std::exchange(has_ancestor_event_, false); }
+  // Adds the waiting events to `changes`, without blocking. Returns false if events were lost.
   bool read_events(ChangeSet& changes);
 
  private:
   WatchedTree(int root_fd, const WatchLimits& limits) : root_fd_(root_fd), budget_(limits) {}
+  bool handle_events(std::string_view records, ChangeSet& changes);
   Result<void> scan_directory(const Path& path);
   Result<void> add_watch(const Path& path, int fd);
   Result<void> queue_children(const Path& path, int fd);
@@ -47,6 +55,7 @@ class WatchedTree {
   WatchBudget budget_;
   OwnedFd inotify_;
   ForkGuard fork_guard_;
+  bool has_ancestor_event_ = false;
   std::deque<Path> unscanned_{Path()};  // the budget also limits its length
   std::map<std::string, int> watches_;  // by path
   // A watch has several paths with bind mounts, and while the event of a move is waiting.

@@ -32,10 +32,11 @@ class FileLeaseStoreTest : public testing::Test {
   }
 
   static Path path(std::string_view text) { return *Path::parse(text); }
+  static Path in_mount(std::string_view text) { return Path(path(text).view().relative_to(path("/local"))); }
   static LockRequest request(std::string text, bool tree = false) { return {std::move(text), tree, {}}; }
   bool exists(std::string_view text) { return *our_table_->exists(Context(), path(text)); }
   void write(std::string_view text, std::string_view data) {
-    ASSERT_TRUE(our_table_->write(Context(), path(text), data, 0, WriteFlag::create).has_value());
+    ASSERT_TRUE(mem_->write(Context(), in_mount(text), data, 0, WriteFlag::create).has_value());
   }
 
   std::shared_ptr<FileSystem> mem_;
@@ -147,7 +148,7 @@ TEST(FileLeaseStoreFaults, UnreadableLockFileIsAnError) {
       const Path mount = *Path::parse("/m");
       ASSERT_TRUE(table->mount(mount, std::make_shared<StatsFileSystem>(fs)).has_value());
       const Path file = *Path::parse(sidecar_lock_path("/m/f"));
-      ASSERT_TRUE(table->write(Context(), file, text, 0, WriteFlag::create).has_value());
+      ASSERT_TRUE(fs->write(Context(), file.view().relative_to(mount), text, 0, WriteFlag::create).has_value());
       fs->set_hook([&](std::string_view operation, PathView path) -> std::optional<Error> {
         if (operation != failing || path != file.view().relative_to(mount)) return std::nullopt;
         return Error{ErrorCode::io, "injected failure"};
@@ -232,7 +233,7 @@ TEST_F(FileLeaseStoreTest, MissingLockFileIsLostUnlessHolderRemovedIt) {
   const std::vector<LockRequest> exact = {request("/local/f")};
   ASSERT_FALSE((*suspended.acquire(exact, "us")).has_value());
   EXPECT_TRUE(suspended.renew(exact, "us")) << "no other process took the lock";
-  ASSERT_TRUE(our_table_->remove(Context(), path(sidecar_lock_path("/local/f"))).has_value());
+  ASSERT_TRUE(mem_->remove(Context(), in_mount(sidecar_lock_path("/local/f"))).has_value());
   EXPECT_FALSE(suspended.renew(exact, "us")) << "another process acquired and released the lock";
 }
 

@@ -11,6 +11,7 @@
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
@@ -20,6 +21,8 @@ namespace {
 
 // Upstream creates or truncates a lock file before it writes the token. An older empty file was left by a crash.
 constexpr int64_t kEmptyFileExpiryMs = 2'000;
+// A lock file whose times are further ahead was not written by a live holder. It would otherwise never expire.
+constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
 constexpr size_t kMaxAbandonedTokens = 4'096;
@@ -109,7 +112,7 @@ bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
 Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, const Result<Bytes>& content,
                                                       bool trees_only, std::string_view owner, StaleTokens stale) {
   if (!content) {
-    if (is_absence(content.error().code)) return std::nullopt;
+    if (is_absence(content.error().code) || content.error().code == ErrorCode::is_a_directory) return std::nullopt;
     return lock_io_error(content.error());
   }
   const auto token = parse_lock_token(content->view());
@@ -129,7 +132,7 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
     const auto info = file.backend->stat(Context(), file.within());
     if (!info && is_absence(info.error().code)) return std::nullopt;
     if (!info) return lock_io_error(info.error());
-    renewed_ns = info->mtime_ns;
+    renewed_ns = info->mtime_ns > now_ns + kMaxClockSkewMs * kNsPerMs ? 0 : info->mtime_ns;
   }
   if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiryMs : expire_ms_) * kNsPerMs) {
     // An empty file is a lock whose token is about to be written. Any other content without a token is damaged.
@@ -247,6 +250,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
 Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) {
   const auto location = locate(file);
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
+  if (is_reserved_path(location->within().parent())) return fail_reserved(location->path.view().parent());
   const Context ctx;
   // An object store accepts a write below a missing directory, so its parents are created beforehand
   // (lock_directories.h). Other backends reject the write, and the loop then creates the parents.

@@ -1,0 +1,171 @@
+#include "ragfs/backends/local/entry_lock.h"
+
+#include <fmt/format.h>
+#include <sys/file.h>
+
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/rewrite_lock.h"
+#include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kMaxEntryWaitMs = 30'000;
+constexpr uint64_t kMaxEntryPauseNs = 400'000;
+constexpr off_t kEntryLockBytes = 32;
+constexpr off_t kFirstEntryByte = RewriteLock::kOffset - kEntryLockBytes;
+
+// Other programs reach these bytes only by locking to the end of the file, which has the length 0.
+bool is_entry_lock(const struct flock& holder) { return holder.l_len != 0; }
+
+bool same_inode(const struct stat& a, const struct stat& b) { return a.st_ino == b.st_ino && a.st_dev == b.st_dev; }
+
+// After any other error, a compare-and-swap of this user could not lock the file either.
+bool is_transient_failure(int result) {
+  return result == -EAGAIN || result == -EIO || result == -EMFILE || result == -ENFILE || result == -ENOMEM;
+}
+
+}  // namespace
+
+WriteOnlyLock::WriteOnlyLock(PosixFiles& files, int dir_fd, uint64_t id)
+    : files_(files), entry_{.dir_fd = dir_fd, .name = TempNames::fixed(id)} {}
+
+int WriteOnlyLock::open_file() {
+  fd_ = OwnedFd(files_, retry_interrupted([&] {
+                  return files_.openat(entry_.dir_fd, entry_.name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                                       S_IWUSR);
+                }));
+  if (fd_.get() == -EEXIST) {
+    fd_ = open_entry(files_, entry_, O_WRONLY);
+    if (fd_.get() == -ENOENT || fd_.get() == -EACCES) return -EAGAIN;  // just released, or just created
+  } else if (struct stat dir = {}; fd_ && stat_fd(files_, entry_.dir_fd, dir) == 0) {
+    // The other writers of the directory must be able to take over the file after a crash.
+    const bool same_group = files_.fchown(fd_.get(), dir.st_uid, dir.st_gid) == 0 ||
+                            files_.fchown(fd_.get(), static_cast<uid_t>(-1), dir.st_gid) == 0;
+    (void)files_.fchmod(fd_.get(), S_IWUSR | (dir.st_mode & (same_group ? S_IWGRP | S_IWOTH : S_IWOTH)));
+  }
+  return fd_ ? 0 : fd_.get();
+}
+
+int WriteOnlyLock::try_lock() {
+  if (!fd_) {
+    if (const int result = open_file(); result < 0) return result;
+    fork_guard_ = close_on_fork(fd_.get());
+  }
+  if (::flock(fd_.get(), LOCK_EX | LOCK_NB) != 0) return -errno;
+  struct stat opened = {};
+  struct stat named = {};
+  is_held_ =
+      stat_fd(files_, fd_.get(), opened) == 0 && stat_entry(files_, entry_, named) == 0 && same_inode(opened, named);
+  if (is_held_) return 0;
+  // The previous holder has removed this file.
+  (void)::flock(fd_.get(), LOCK_UN);
+  fd_.close();
+  return -EAGAIN;
+}
+
+WriteOnlyLock::~WriteOnlyLock() {
+  if (!is_held_) return;
+  (void)files_.unlinkat(entry_.dir_fd, entry_.name.c_str(), 0);
+  (void)::flock(fd_.get(), LOCK_UN);
+}
+
+int EntryLock::set_lock(short type) const {
+  struct flock wanted = range(type);
+  const int result = retry_interrupted([&] { return files_.try_lock(fd_.get(), &wanted); });
+  if (locks_are_unsupported(result)) return -ENOLCK;
+  return result == -EACCES ? -EAGAIN : result;
+}
+
+int EntryLock::open_and_lock(const NamedEntry& entry, int access) {
+  fd_ = open_entry(files_, entry, access);
+  if (!fd_) return fd_.get();
+  fork_guard_ = close_on_fork(fd_.get());
+  struct stat opened = {};
+  int result = stat_fd(files_, fd_.get(), opened);
+  if (result < 0) return result == -EAGAIN || result == -ENOENT ? -EIO : result;  // those two would mean a retry
+  result = access == O_RDONLY ? -EAGAIN : set_lock(F_WRLCK);                      // a write lock needs write access
+  if (result == -EAGAIN) {
+    struct flock holder = range(F_WRLCK);
+    if (const int queried = files_.get_lock(fd_.get(), &holder); queried < 0) return queried;
+    if (holder.l_type == F_WRLCK) return is_entry_lock(holder) ? -EAGAIN : -EBUSY;
+    if (holder.l_type == F_UNLCK && access != O_RDONLY) return -EAGAIN;
+    among_readers_ = std::make_unique<WriteOnlyLock>(files_, entry.dir_fd, opened.st_ino);
+    result = set_lock(F_RDLCK);
+    if (result == 0) result = among_readers_->try_lock();
+  }
+  if (result == 0) result = stat_entry(files_, entry, status_);
+  return result == 0 && !same_inode(opened, status_) ? -ENOENT : result;
+}
+
+int EntryLock::try_lock_entry(const NamedEntry& entry, const EntryLock* held) {
+  int result = stat_entry(files_, entry, status_);
+  if (result < 0) return result == -ENOENT ? 0 : result;
+  if (!S_ISREG(status_.st_mode) || (held != nullptr && same_inode(status_, held->status_))) return 0;
+  result = open_and_lock(entry, O_RDWR);
+  if (fd_.get() == -EACCES) result = open_and_lock(entry, O_RDONLY);
+  if (result == -ENOENT) return -EAGAIN;
+  return is_transient_failure(result) ? result : 0;
+}
+
+Result<void> EntryLock::check_version(const Context& ctx, PathView path) const {
+  if (ctx.expected_version.empty() || (exists() && !S_ISREG(status_.st_mode))) return {};  // only files have one
+  if (exists() && version_of(status_) == ctx.expected_version) return {};
+  return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
+}
+
+Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx, PathView path,
+                                           const NamedEntry& entry, const NamedEntry* other) {
+  const Deadline deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
+  // Polls, because a blocking fcntl() lock has no timeout. Nothing is held meanwhile, so renames cannot deadlock.
+  for (const int64_t began_ns = Clock::system().monotonic_ns();;) {
+    const int64_t waited_s = (Clock::system().monotonic_ns() - began_ns) / kNsPerSec;
+    const bool is_conditional = !ctx.expected_version.empty();
+    const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);
+    const off_t length = is_conditional ? kEntryLockBytes : 1;
+    Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
+    int result = lock->try_lock_entry(entry, nullptr);
+    if (result == 0 && other != nullptr) {
+      lock->other_ = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
+      result = lock->other_->try_lock_entry(*other, lock.get());
+    }
+    if (result == 0) {
+      if (auto same = lock->check_version(ctx, path); !same) return std::unexpected(std::move(same.error()));
+      return lock;
+    }
+    if (result != -EAGAIN) return fail_errno(result, path);
+    lock.reset();
+    if (deadline.expired() || should_abandon_wait()) {
+      return fail(ErrorCode::would_block,
+                  fmt::format("{}: another process is changing the file; try again", path.text()), EAGAIN);
+    }
+    OneShotEvent().wait_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % kMaxEntryPauseNs)));
+  }
+}
+
+Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const Context& ctx, PathView path,
+                                                        const NamedEntry& entry) {
+  Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, 0, RewriteLock::kOffset));
+  const int result = lock->open_and_lock(entry, O_RDWR);
+  if (result == -ENOENT) return Held();
+  if (result == -EAGAIN || result == -EBUSY) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
+  if (result == -ENOLCK) {
+    return fail(
+        ErrorCode::not_supported,
+        fmt::format("{}: compare-and-swap needs file locks (F_OFD_SETLK), which this file system lacks", path.text()),
+        ENOLCK);
+  }
+  if (result < 0) return fail_errno(result, path);
+  if (auto same = lock->check_version(ctx, path); !same) return std::unexpected(std::move(same.error()));
+  return lock;
+}
+
+EntryLock::~EntryLock() {
+  // Closing the descriptor is not enough if a spawned child has a copy.
+  struct flock held = range(F_UNLCK);
+  if (fd_) (void)::fcntl(fd_.get(), F_OFD_SETLK, &held);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,91 @@
+// EntryLock: orders the changes of one file among all localfs processes, which makes a compare-and-swap atomic.
+//
+// Every call that changes, replaces, moves or removes a file holds an open-file-description write lock on it. After
+// locking, it checks that the name still refers to the locked inode. A compare-and-swap locks all content bytes, so it
+// also excludes upstream's module. Other calls lock one byte beyond any content, and ignore other programs' locks.
+// An unconditional call changes to the next byte after each second of waiting. A stopped process therefore blocks it
+// only within a conditional call, which locks all of these bytes.
+//
+// Anyone who may read a file can set a read lock, which prevents write locks. In that case, the call takes a read lock
+// too, which excludes all holders of a write lock. Such calls exclude each other with a WriteOnlyLock.
+//
+// Thread-safety: an object belongs to one thread. Threads exclude each other as processes do.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "ragfs/backends/local/local_paths.h"
+#include "ragfs/base/fork_guard.h"
+
+namespace ragfs {
+
+// A lock that only the writers of a directory can take: an flock(2) on a temporary file without read permission.
+class WriteOnlyLock {
+ public:
+  // `id` distinguishes the locks of one directory. `dir_fd` must outlive the object.
+  WriteOnlyLock(PosixFiles& files, int dir_fd, uint64_t id);
+  ~WriteOnlyLock();
+  WriteOnlyLock(const WriteOnlyLock&) = delete;
+  WriteOnlyLock& operator=(const WriteOnlyLock&) = delete;
+
+  // Returns 0, -EAGAIN if another holder exists, or another negated errno. May be repeated until it succeeds.
+  int try_lock();
+
+ private:
+  int open_file();
+
+  PosixFiles& files_;
+  const NamedEntry entry_;
+  ForkGuard fork_guard_;  // a child must not keep the lock if this process is killed
+  OwnedFd fd_;
+  bool is_held_ = false;
+};
+
+class EntryLock {
+ public:
+  using Held = std::unique_ptr<EntryLock>;
+
+  // Locks `entry`, and also `other` unless it is null. Their directories must stay open. Waits until the deadline, and
+  // for 30 s at most. An entry that is missing, is no regular file or cannot be locked by this user stays unlocked.
+  // Errors: would_block, io, stale_handle (Context::expected_version).
+  static Result<Held> acquire(PosixFiles& files, const Context& ctx, PathView path, const NamedEntry& entry,
+                              const NamedEntry* other = nullptr);
+  // For a compare-and-swap; does not wait. Returns null if the file is missing or has just been replaced.
+  // Errors: would_block, not_supported, stale_handle, those of open(2).
+  static Result<Held> try_acquire_contents(PosixFiles& files, const Context& ctx, PathView path,
+                                           const NamedEntry& entry);
+  ~EntryLock();
+  EntryLock(const EntryLock&) = delete;
+  EntryLock& operator=(const EntryLock&) = delete;
+
+  // The entry's status under the lock.
+  bool exists() const { return status_.st_mode != 0; }
+  const struct stat& status() const { return status_; }
+  // After try_acquire_contents(): the file, open for reading and writing.
+  int fd() const { return fd_.get(); }
+
+ private:
+  EntryLock(PosixFiles& files, off_t start, off_t length) : files_(files), start_(start), length_(length) {}
+  struct flock range(short type) const {
+    return {.l_type = type, .l_whence = SEEK_SET, .l_start = start_, .l_len = length_};
+  }
+  // These return 0, -EAGAIN if the attempt must be repeated with a new object, or another negated errno.
+  // Skips a file that `held` has locked under another name.
+  int try_lock_entry(const NamedEntry& entry, const EntryLock* held);
+  // Returns -EBUSY if another program has a write lock, -ENOENT if the name has changed.
+  int open_and_lock(const NamedEntry& entry, int access);
+  int set_lock(short type) const;
+  Result<void> check_version(const Context& ctx, PathView path) const;
+
+  PosixFiles& files_;
+  const off_t start_;
+  const off_t length_;
+  ForkGuard fork_guard_;
+  OwnedFd fd_;
+  struct stat status_ = {};
+  std::unique_ptr<WriteOnlyLock> among_readers_;
+  Held other_;
+};
+
+}  // namespace ragfs

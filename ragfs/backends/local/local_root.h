@@ -1,0 +1,47 @@
+// LocalRoot: the open root directory of a localfs, which follow() keeps equal to the directory at the configured path.
+//
+// The descriptor keeps its number when the directory is replaced, so lookups need no lock.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <string>
+
+#include "ragfs/base/file_io.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/path.h"
+
+namespace ragfs {
+
+class LocalRoot {
+ public:
+  // `fd` is the directory at the host path `path`.
+  LocalRoot(PosixFiles& files, OwnedFd fd, const std::string& path);
+
+  int fd() const { return fd_.get(); }
+  // The configured path, made absolute. It may contain symlinks.
+  const std::string& path() const { return path_; }
+  // Looks up the path again, which normally takes one system call. A lookup that proves nothing changes nothing.
+  void follow();
+  // How often follow() has found another directory, or none.
+  uint64_t changes() const { return changes_.load(); }
+  // Errors: io, naming `file`, if follow() has found no directory that may be served.
+  Result<void> check(PathView file) const;
+
+ private:
+  // Returns why the new directory `fd` must not be served, or nullptr.
+  const char* reason_to_refuse(int fd, const struct stat& status) const;
+  // `fd` is used unless there is a `problem`.
+  void switch_to(uint64_t inode_hash, int fd, const char* problem);
+
+  PosixFiles& files_;
+  const OwnedFd fd_;
+  const std::string path_;
+  const bool had_symlinks_;
+  Mutex mutex_;                          // orders the changes of the descriptor and of the fields below
+  std::atomic<uint64_t> inode_hash_{0};  // of the served directory; 0 if there is a problem
+  std::atomic<const char*> problem_{nullptr};
+  std::atomic<uint64_t> changes_{0};
+};
+
+}  // namespace ragfs
