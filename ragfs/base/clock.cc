@@ -1,6 +1,7 @@
 #include "ragfs/clock.h"
 
 #include <ctime>
+#include <memory>
 
 #include "ragfs/base/deterministic_scheduler.h"
 
@@ -33,12 +34,12 @@ class CoarseClock final : public Clock {
 }  // namespace
 
 const Clock& Clock::system() {
-  static const SystemClock clock;
+  static const auto& clock = *std::make_unique<SystemClock>().release();  // threads may use it during exit()
   return clock;
 }
 
 const Clock& Clock::system_coarse() {
-  static const CoarseClock clock;
+  static const auto& clock = *std::make_unique<CoarseClock>().release();  // threads may use it during exit()
   return clock;
 }
 

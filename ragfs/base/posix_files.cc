@@ -10,6 +10,7 @@
 
 #include <cerrno>
 #include <cstdio>
+#include <memory>
 
 namespace ragfs {
 namespace {
@@ -129,7 +130,7 @@ class SystemFiles final : public PosixFiles {
 }  // namespace
 
 PosixFiles& PosixFiles::system() {
-  static SystemFiles files;  // no state
+  static auto& files = *std::make_unique<SystemFiles>().release();  // threads may use it during exit()
   return files;
 }
 

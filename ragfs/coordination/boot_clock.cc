@@ -1,4 +1,5 @@
 #include <ctime>
+#include <memory>
 
 #include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/coordination/invalidation_log.h"
@@ -22,7 +23,7 @@ class BootClock final : public Clock {
 }  // namespace
 
 const Clock& boot_clock() {
-  static const BootClock clock;
+  static const auto& clock = *std::make_unique<BootClock>().release();  // threads may use it during exit()
   return clock;
 }
 
