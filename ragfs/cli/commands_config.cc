@@ -1,11 +1,14 @@
 // The `config` subcommands: check, show, schema and keys.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <cstring>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/secret_file.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/url.h"
@@ -39,6 +42,16 @@ Result<void> check_server_credentials(Config& config) {
   if (!has_certificate || !has_key) present.tls_certificate_file.clear();
   if constexpr (feature::kServer.built) return server::HttpServer::check_credentials(present);
   return {};
+}
+
+// Hides the secrets in the NAME=VALUE items of an engine's environment.
+void hide_secret_values(std::vector<std::string>& environment) {
+  for (std::string& item : environment) {
+    const std::string name = item.substr(0, item.find('='));
+    const auto is_in_name = [&](const char* word) { return ::strcasestr(name.c_str(), word) != nullptr; };
+    const auto words = {"pass", "pwd", "secret", "token", "key", "auth", "credential"};
+    if (std::ranges::any_of(words, is_in_name) || url_has_credentials(item)) item = name + "=***";
+  }
 }
 
 }  // namespace
@@ -84,8 +97,10 @@ ExitCode run_config_check(Session& session, const std::string& file) {
 }
 
 ExitCode run_config_show(Session& session) {
-  const auto config = session.load();
+  auto config = session.load();
   if (!config) return session.console().report("config show", config.error());
+  hide_secret_values(config->cache.mooncake.environment);
+  hide_secret_values(config->cache.yuanrong.environment);
   session.console().out(session.console().json() ? config_as_json(*config) : config_as_yaml(*config));
   return ExitCode::ok;
 }

@@ -7,7 +7,10 @@
 #include <string_view>
 
 #include "ragfs/base/features.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/clients/redis/redis_config.h"
+#include "ragfs/config/field_text.h"
+#include "ragfs/config/fields.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
@@ -16,6 +19,7 @@ namespace {
 const std::string kCachePrefix = "storage.agfs.cache.";
 constexpr uint64_t kMinNearCacheBytes = 1 << 20;
 const std::string kMountsKey = "storage.agfs.mounts";
+constexpr std::string_view kAddressKeys[] = {"endpoint", "bucket", "host", "address", "master_server_addr"};
 
 // Checks the rules that involve several fields, and collects one message per problem.
 class Validator {
@@ -23,6 +27,14 @@ class Validator {
   explicit Validator(const Config& config) : config_(config) {}
 
   Result<void> run() {
+    check_misplaced_secrets();
+    if (problems_.empty()) check_rules();  // their messages quote values
+    if (problems_.empty()) return {};
+    return fail(ErrorCode::config, fmt::format("{}", fmt::join(problems_, "\n")));
+  }
+
+ private:
+  void check_rules() {
     check_features();
     check_mounts();
     check_cache();
@@ -35,11 +47,20 @@ class Validator {
     check_secret_source("storage.agfs.encryption.root_key_env", config_.encryption.root_key_env,
                         config_.encryption.root_key_file);
     check_server();
-    if (problems_.empty()) return {};
-    return fail(ErrorCode::config, fmt::format("{}", fmt::join(problems_, "\n")));
   }
 
- private:
+  // Addresses and names appear in errors, logs and reports, so they must not contain secrets.
+  void check_misplaced_secrets() {
+    visit_fields(config_section(), &config_, "", [&](const std::string& key, const Field& field, const void* owner) {
+      if (field.kind != FieldKind::text) return;
+      const std::string& text = *static_cast<const std::string*>(field.member_of(owner));
+      const bool is_address = std::ranges::count(kAddressKeys, field.name) > 0;
+      if (is_address ? address_has_credentials(text) : url_has_credentials(text)) {
+        add_problem(key, "contains a user, password or URL parameter; credentials have their own keys");
+      }
+    });
+  }
+
   void add_problem(const std::string& field, std::string_view message) {
     problems_.push_back(fmt::format("{}: {}", config_.place(field), message));
   }
@@ -237,7 +258,8 @@ class Validator {
     for (const std::string& item : list) {
       const size_t pos = item.find(separator);
       if (pos != std::string::npos && pos > 0) continue;
-      add_problem(kCachePrefix + field, fmt::format("\"{}\" is not allowed in this list; {} is expected", item, form));
+      add_problem(kCachePrefix + field, fmt::format("\"{}\" is not allowed in this list; {} is expected",
+                                                    item.substr(0, item.find_first_of(": ")), form));
     }
   }
 

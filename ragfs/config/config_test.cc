@@ -89,7 +89,7 @@ TEST(Config, SyntaxErrorsIncludeTheLocation) {
   EXPECT_EQ(parse_error("{\"a\": 1,\n \"b\": }").find("t.yaml:2:"), 0u) << parse_error("{\"a\": 1,\n \"b\": }");
   EXPECT_NE(parse_error("{\"a\": 1}x").find("not valid JSON"), std::string::npos) << parse_error("{\"a\": 1}x");
   EXPECT_NE(parse_error("").find("t.yaml:1: the file is empty"), std::string::npos);
-  EXPECT_NE(parse_error("just words\n").find("t.yaml:1: (top): just words is not allowed"), std::string::npos);
+  EXPECT_NE(parse_error("just words\n").find("t.yaml:1: (top): a string is not allowed"), std::string::npos);
   EXPECT_NE(parse_error("- a\n- b\n").find("a list is not allowed"), std::string::npos);
   EXPECT_NE(parse_error("log: {level: info}\nlog: {level: warn}\n").find("duplicate key \"log\" (first on line 1)"),
             std::string::npos);
@@ -131,7 +131,7 @@ TEST(Config, ValidatesMounts) {
       std::string::npos);
   EXPECT_NE(parse_error("storage: {agfs: {mounts: [{type: memfs}]}}").find("mounts[0].path: is missing"),
             std::string::npos);
-  EXPECT_NE(parse_error("storage: {agfs: {mounts: [7]}}").find("mounts[0]: 7 is not allowed; a section"),
+  EXPECT_NE(parse_error("storage: {agfs: {mounts: [7]}}").find("mounts[0]: a string is not allowed; a section"),
             std::string::npos);
   EXPECT_NE(parse_error("storage: {agfs: {mounts: {path: /}}}").find("a list of sections is expected"),
             std::string::npos);

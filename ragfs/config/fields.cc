@@ -30,7 +30,7 @@ const Section& mount_fields() {
                     "in-memory mounts.")
               .one_of({"sync", "atomic", "none"}),
           field("capacity_bytes", &MountConfig::capacity_bytes)
-              .help("memfs: maximum total size of file contents and names.")
+              .help("memfs: limit on contents and names. The default value is capped at 1/4 of the memory limit.")
               .range(4096, kTiB),
           field("max_entries", &MountConfig::max_entries)
               .help("memfs: maximum number of files and directories.")

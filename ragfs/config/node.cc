@@ -128,10 +128,11 @@ Result<void> check_json(std::string_view text, std::string_view file) {
     if (const size_t colon = reason.find("column"); colon != std::string_view::npos) {
       reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
     }
+    reason = reason.substr(0, reason.find("; last read"));  // the rest quotes the file, which may hold secrets
     return fail(ErrorCode::config,
                 fmt::format("{}:{}:{}: not valid JSON: {}", file, line, offset - line_start + 1, reason));
-  } catch (const nlohmann::json::exception& e) {
-    return fail(ErrorCode::config, fmt::format("{}:1:1: not valid JSON: {}", file, e.what()));
+  } catch (const nlohmann::json::exception&) {
+    return fail(ErrorCode::config, fmt::format("{}:1:1: not valid JSON: a number is too large", file));
   }
 }
 
@@ -175,7 +176,10 @@ const Node* Node::find(std::string_view key) const {
 std::string Node::describe() const {
   switch (kind) {
     case Kind::null: return "null";
-    case Kind::scalar: return quoted ? fmt::format("\"{}\"", text) : text;
+    case Kind::scalar:
+      // Possibly a URL, or an entry with a secret that a missing comma or space has joined to this value.
+      if (text.find_first_of(":@=") != std::string::npos) return "this text";
+      return quoted ? fmt::format("\"{}\"", text) : text;
     case Kind::sequence: return "a list";
     case Kind::map: return "a section";
   }
@@ -210,8 +214,9 @@ Result<Node> parse_document(std::string_view text, std::string_view file) {
   } catch (const YAML::Exception& e) {
     const int line = e.mark.is_null() ? 1 : e.mark.line + 1;
     const int column = e.mark.is_null() ? 1 : e.mark.column + 1;
+    const std::string reason = e.msg.substr(0, e.msg.find(": "));  // the rest quotes the file
     return fail(ErrorCode::config,
-                fmt::format("{}:{}:{}: not valid {}: {}", file, line, column, is_json ? "JSON" : "YAML", e.msg));
+                fmt::format("{}:{}:{}: not valid {}: {}", file, line, column, is_json ? "JSON" : "YAML", reason));
   }
 }
 

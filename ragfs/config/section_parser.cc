@@ -70,6 +70,9 @@ bool parse_bytes(std::string_view text, uint64_t& value) {
   return true;
 }
 
+// Omits a scalar's text, which may be a password, or all of a file with secrets that was given by mistake.
+std::string describe_kind(const Node& node) { return node.kind == Node::Kind::scalar ? "a string" : node.describe(); }
+
 // Parses the value of one field that is not a section.
 class ValueParser {
  public:
@@ -132,6 +135,7 @@ class ValueParser {
     if (node.kind != Node::Kind::scalar) return reject(field, node);
     if ((field.non_empty || field.required) && node.text.empty()) return reject(field, node);
     if (field.kind == FieldKind::choice && std::ranges::count(field.choices, node.text) == 0) {
+      if (node.text.find_first_of(":@=") != std::string::npos) return reject(field, node);
       const std::string suggestion = nearest_word(node.text, field.choices);
       return error(node, fmt::format("\"{}\" is not allowed; {} is expected{}", node.text, allowed_text(field),
                                      suggestion.empty() ? "" : fmt::format("; did you mean \"{}\"?", suggestion)));
@@ -142,11 +146,8 @@ class ValueParser {
   }
 
   void read_list(const Field& field, const Node& node, std::vector<std::string>& target) {
-    // The message omits a scalar's text, which may contain a password.
     if (node.kind != Node::Kind::sequence) {
-      return error(node,
-                   fmt::format("{} is not allowed; {} is expected",
-                               node.kind == Node::Kind::scalar ? "a string" : node.describe(), allowed_text(field)));
+      return error(node, fmt::format("{} is not allowed; {} is expected", describe_kind(node), allowed_text(field)));
     }
     std::vector<std::string> parsed;
     for (const Node& item : node.items) {
@@ -190,7 +191,7 @@ void parse_list_of_sections(const Field& field, const Node& node, const std::str
                             ParseReport& report) {
   if (node.kind != Node::Kind::sequence) {
     return report.add_error(node.line, path,
-                            fmt::format("{} is not allowed; a list of sections is expected", node.describe()));
+                            fmt::format("{} is not allowed; a list of sections is expected", describe_kind(node)));
   }
   for (size_t i = 0; i < node.items.size(); ++i) {
     const std::string key_path = fmt::format("{}[{}]", path, i);
@@ -268,10 +269,13 @@ void parse_section(const Section& section, const Node& node, const std::string& 
   if (node.kind == Node::Kind::null && !path.ends_with(']')) return;
   if (node.kind != Node::Kind::map) {
     return report.add_error(node.line == 0 ? 1 : node.line, display_path,
-                            fmt::format("{} is not allowed; a section is expected", node.describe()));
+                            fmt::format("{} is not allowed; a section is expected", describe_kind(node)));
   }
   for (const NodeEntry& entry : node.entries) {
-    const std::string key_path = key_path_in(path, entry.key);
+    // In YAML, `{password:secret}` is one key. Messages omit the part that was meant as the value.
+    const size_t separator = entry.key.find_first_of(":= ");
+    const std::string key_path =
+        key_path_in(path, separator == std::string::npos ? entry.key : entry.key.substr(0, separator + 1) + "***");
     const Field* field = find_field(section, entry.key);
     report.places[key_path] = {entry.line, entry.value.origin.empty() ? key_path : entry.value.origin};
     if (field == nullptr) {

@@ -66,12 +66,12 @@ const Section& queue_fields() {
               .help("SQLite file, created if missing; empty: in memory, lost at exit.")
               .is_host_path(),
           field("recover_stale_sec", &QueueSection::recover_stale_sec)
-              .help("At startup, redeliver unacknowledged messages that were dequeued at least this long ago; 0: all "
-                    "of them. Applies only if no other process has the file open.")
+              .help("Redeliver the unacknowledged messages of a process that has ended once they were dequeued this "
+                    "long ago; 0: at once.")
               .range(0, 315'360'000, "s"),
           field("visibility_timeout_sec", &QueueSection::visibility_timeout_sec)
               .help("Redeliver a message, with a new ID, if it is not acknowledged this long after it was dequeued; 0: "
-                    "only at startup.")
+                    "only if its consumer has ended.")
               .range(0, 315'360'000, "s"),
           field("busy_timeout_ms", &QueueSection::busy_timeout_ms).help(kBusyTimeoutHelp).range(0, kHourMs, "ms"),
       },

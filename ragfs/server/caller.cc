@@ -10,6 +10,7 @@
 #include <span>
 
 #include "ragfs/base/secret_file.h"
+#include "ragfs/base/secret_text.h"
 
 namespace ragfs::server {
 namespace {
@@ -158,7 +159,8 @@ Result<TokenSet> TokenSet::load(const ServerConfig& config) {
     return set;
   };
   if (!config.tokens_env.empty()) {
-    const std::string origin = "server.tokens_env: environment variable " + config.tokens_env;
+    const std::string origin =
+        fmt::format("server.tokens_env: environment variable {}", shown_variable(config.tokens_env));
     const char* const value = std::getenv(config.tokens_env.c_str());
     if (value == nullptr) return bad_entry(origin + " is not set");
     return with_origin(origin, parse(value, Source::environment));

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <set>
 
+#include "ragfs/base/secret_text.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -27,7 +29,8 @@ Result<void> S3Config::validate() const {
   constexpr uint64_t kMinPartBytes = 5ULL << 20;  // S3's minimum part size
   if (bucket.empty()) return fail(ErrorCode::config, "'bucket' is required for S3FS");
   if (!is_bucket_name(bucket))
-    return invalid_setting("bucket", bucket, "a bucket name (3 to 255 letters, digits, '.', '-', '_')");
+    return invalid_setting("bucket", address_has_credentials(bucket) ? "***" : bucket,
+                           "a bucket name (3 to 255 letters, digits, '.', '-', '_')");
   if (access_key_id.empty() != secret_access_key.empty()) {
     return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }

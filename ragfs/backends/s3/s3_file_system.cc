@@ -8,6 +8,7 @@
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/listing_builder.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/utf8.h"
@@ -46,6 +47,10 @@ Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& setting
   if (!profile) return std::unexpected(profile.error());
   if (config.region.empty()) config.region = profile->region.empty() ? "us-east-1" : profile->region;
   if (config.endpoint.empty()) config.endpoint = profile->endpoint;
+  if (address_has_credentials(config.endpoint)) {
+    return fail(ErrorCode::config,
+                "s3fs: the endpoint contains a user, password or parameter; give the keys separately");
+  }
   if (config.ca_file.empty()) config.ca_file = profile->ca_file;
   const HttpLimits limits{config.connect_timeout_ms, config.ca_file, profile->ca_dir, profile->http_proxy};
   Result<std::unique_ptr<CredentialSource>> credentials =

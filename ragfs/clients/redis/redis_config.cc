@@ -4,6 +4,8 @@
 
 #include <charconv>
 
+#include "ragfs/base/secret_text.h"
+
 namespace ragfs::redis {
 namespace {
 
@@ -14,8 +16,8 @@ constexpr size_t kMaxPrefixBytes = 64;
 std::unexpected<Error> invalid_endpoint(std::string_view text, std::string_view reason) {
   return fail(
       ErrorCode::config,
-      fmt::format("\"{}\" is not a valid endpoint: {}; use redis://HOST:PORT, rediss://HOST:PORT or unix:///PATH", text,
-                  reason));
+      fmt::format("\"{}\" is not a valid endpoint: {}; use redis://HOST:PORT, rediss://HOST:PORT or unix:///PATH",
+                  address_has_credentials(text) ? "***" : text, reason));
 }
 
 Result<void> in_range(std::string_view field, int64_t value, int64_t min, int64_t max) {
@@ -31,6 +33,7 @@ Result<Endpoint> Endpoint::parse(std::string_view text) {
   if (rest.starts_with("unix://")) {
     out.path = rest.substr(7);
     if (!out.path.starts_with('/')) return invalid_endpoint(text, "the path is not absolute");
+    if (address_has_credentials(text)) return invalid_endpoint(text, "options are separate configuration keys");
     // The path must fit in sockaddr_un::sun_path, which has 108 bytes on Linux.
     if (out.path.size() > 100) return invalid_endpoint(text, "the socket path is longer than 100 bytes");
     return out;
