@@ -46,6 +46,30 @@ def postgresql(tmp_path):
             yield database
 
 
+def psql_command(database: dict) -> list:
+    return ["psql", "-XqAt", "-h", "127.0.0.1", "-p", str(database["port"]), "-U", database["user"], "postgres"]
+
+
+def psql(database: dict, statements: str) -> str:
+    return run([*psql_command(database), "-c", statements]).strip()
+
+
+@contextlib.contextmanager
+def pgbouncer(folder, database: dict, *settings: str):
+    """Yields the parameters of a mount through PgBouncer. All settings that are not given have their defaults."""
+    with reserved_port() as port:
+        (folder / "users").write_text('"ragfs" ""\n')
+        (folder / "pgbouncer.ini").write_text("\n".join(
+            ["[databases]", f"postgres = host=127.0.0.1 port={database['port']}", "[pgbouncer]",
+             "listen_addr = 127.0.0.1", f"listen_port = {port}", "unix_socket_dir =", "auth_type = trust",
+             f"auth_file = {folder}/users", *settings, ""]))
+        user = ["--user=postgres"] if os.geteuid() == 0 else []
+        pooled = {**database, "port": port}
+        with database_server(["/usr/sbin/pgbouncer", "--quiet", *user, folder / "pgbouncer.ini"],
+                             [*psql_command(pooled), "-c", "SELECT 1"], signal.SIGKILL):
+            yield pooled
+
+
 def serve_mariadb(tmp_path, *more_options: str):
     options = ["--no-defaults", f"--datadir={tmp_path}", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
                "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]

@@ -49,6 +49,10 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   const auto entries = instance.fs().read_dir(context, *path);
   if (!entries) return failure_finding(subject, entries.error(), storage_hint(mount.storage, entries.error().code));
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  if (mount.type == "sqlfs") {
+    const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
+    if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), /*is_blocked=*/false));
+  }
   return {subject,
           fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
                       format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
@@ -319,7 +323,7 @@ Finding finding_of(const ComponentHealth& component) {
     return {component.subject(),
             component.coordination.empty() ? "works" : "works; coordination mode " + component.coordination};
   }
-  if (component.state == HealthState::degraded) {
+  if (component.state == HealthState::degraded && !component.reason.starts_with(kFailingWritesReason)) {
     return {component.subject(), "warning: " + component.cause(), component.hint};
   }
   const ExitCode code = component.kind == ComponentKind::mount ? ExitCode::io : ExitCode::cache;

@@ -1,12 +1,48 @@
 #include "ragfs/fs/stats_file_system.h"
 
+#include <cerrno>
 #include <utility>
 
 #include "ragfs/clock.h"
 
 namespace ragfs {
+namespace {
+
+// The other mutations can succeed without writing anything.
+constexpr bool always_writes(Operation operation) {
+  using enum Operation;
+  return operation == write || operation == create || operation == mkdir || operation == remove ||
+         operation == remove_all || operation == truncate || operation == rename || operation == replace ||
+         operation == copy;
+}
+
+bool is_failure_of_storage(const Error& error, const FileSystemTraits& traits) {
+  switch (error.code) {
+    case ErrorCode::network:
+    case ErrorCode::timeout:
+    case ErrorCode::would_block:
+    case ErrorCode::read_only: return true;
+    case ErrorCode::full: return error.sys_errno != EFBIG;
+    case ErrorCode::io: return error.sys_errno == 0 || error.sys_errno == EIO;
+    // Only for a server. In a directory, any client can cause this error with chmod.
+    case ErrorCode::permission_denied: return traits.late_apply_bound_ms > 0;
+    default: return false;
+  }
+}
+
+}  // namespace
 
 StatsFileSystem::StatsFileSystem(std::shared_ptr<FileSystem> inner) : FileSystemWrapper(std::move(inner)) {}
+
+void StatsFileSystem::record_write(const Error* error) {
+  if (error == nullptr) {
+    if (failed_writes_.count != 0) failed_writes_.count = 0;
+  } else if (is_failure_of_storage(*error, traits())) {
+    failed_writes_.last_code = error->code;
+    failed_writes_.last_ns = Clock::system().monotonic_ns();
+    ++failed_writes_.count;
+  }
+}
 
 template <typename Call>
 auto StatsFileSystem::measure(Operation operation, const Call& call) {
@@ -15,6 +51,7 @@ auto StatsFileSystem::measure(Operation operation, const Call& call) {
   auto result = call();
   if (timed) stats_.record_latency(operation, Clock::system().monotonic_ns() - start_ns);
   if (!result.has_value()) stats_.record_error(operation, result.error().code);
+  if (always_writes(operation)) record_write(result.has_value() ? nullptr : &result.error());
   return result;
 }
 
@@ -37,6 +74,7 @@ std::vector<Result<T>> StatsFileSystem::count_batch(Operation operation, std::ve
   stats_.record_batch(operation, results.size());
   for (const Result<T>& result : results) {
     if (!result) stats_.record_error(operation, result.error().code);
+    if (always_writes(operation)) record_write(result ? nullptr : &result.error());
   }
   return results;
 }

@@ -6,6 +6,7 @@
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <span>
 #include <string>
@@ -21,6 +22,14 @@ class StatsFileSystem final : public FileSystemWrapper {
   explicit StatsFileSystem(std::shared_ptr<FileSystem> inner);
 
   const OperationStats& stats() const { return stats_; }
+
+  // The mutations that the storage has failed since the last successful one. Invalid requests do not count.
+  struct FailedWrites {
+    std::atomic<uint64_t> count{0};
+    std::atomic<int64_t> last_ns{0};  // monotonic
+    std::atomic<ErrorCode> last_code{ErrorCode::io};
+  };
+  const FailedWrites& failed_writes() const { return failed_writes_; }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
@@ -70,8 +79,11 @@ class StatsFileSystem final : public FileSystemWrapper {
   auto measure_attempt(Operation operation, const Call& call);
   template <typename T>
   std::vector<Result<T>> count_batch(Operation operation, std::vector<Result<T>> results);
+  // `error` is nullptr after a success.
+  void record_write(const Error* error);
 
   OperationStats stats_;
+  FailedWrites failed_writes_;
 };
 
 }  // namespace ragfs

@@ -24,6 +24,9 @@ constexpr int64_t kLongProbeIntervalMs = 10'000;  // where requests cost money, 
 constexpr int64_t kBackendProbeTimeoutMs = 5'000;
 constexpr int64_t kProviderProbeTimeoutMs = 2'000;
 constexpr int64_t kFullWindowMs = 30'000;  // a provider counts as full for this long after it has rejected a put
+// A mount is degraded after this many failed writes in a row, until one succeeds or none has failed for this long.
+constexpr uint64_t kMinFailedWrites = 3;
+constexpr int64_t kFailedWritesWindowMs = 30'000;
 constexpr size_t kMaxKnownStates = 4096;
 // The names of the two targets that are not mounts.
 constexpr std::string_view kProviderTarget = "provider";
@@ -49,6 +52,19 @@ uint64_t failed_calls(const Instance& instance, const std::string& path) {
     total += stats.errors(code);
   }
   return total;
+}
+
+// A probe writes nothing, so only the clients' calls reveal storage that is full or rejects writes. Returns an error if
+// they do, and the last of them failed after the monotonic time `since_ns`.
+std::optional<Error> write_failure(const Instance& instance, const std::string& path, int64_t since_ns) {
+  const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(path));
+  if (!mount) return std::nullopt;
+  const auto& failed = static_cast<const StatsFileSystem&>(*mount->file_system).failed_writes();
+  const uint64_t count = failed.count;
+  since_ns = std::max(since_ns, Clock::system().monotonic_ns() - kFailedWritesWindowMs * kNsPerMs);
+  if (count < kMinFailedWrites || failed.last_ns <= since_ns) return std::nullopt;
+  return Error{ErrorCode::read_only,
+               fmt::format("{} in a row; the last error was: {}", count, kind_label(failed.last_code))};
 }
 
 // Writes the lines of the monitor's thread.
@@ -140,6 +156,8 @@ struct HealthMonitor::Target {
   uint64_t failures_seen = 0;  // failed calls at the start of the last probe; used only by the monitor's thread
   uint64_t rejections_seen = 0;
   int64_t full_until_ms = 0;  // monotonic time
+  int64_t outage_ns = 0;  // monotonic time at which `probe` was last seen failing; used only by the monitor's thread
+  std::optional<Error> failing_writes;  // since then; requires the monitor's mutex
 };
 
 HealthMonitor::HealthMonitor(const Instance& instance)
@@ -217,7 +235,8 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const auto failure_of = [&](std::string_view name, uint64_t mount_id) -> std::optional<Error> {
     for (const auto& target : targets) {
       if (target->name != name || target->mount_id != mount_id) continue;
-      const std::optional<Error> rejection = name == kProviderTarget ? target->recent_rejection(cache) : std::nullopt;
+      const std::optional<Error> rejection =
+          name == kProviderTarget ? target->recent_rejection(cache) : target->failing_writes;
       const std::optional<Error> failure = target->probe.latest().error;
       return failure ? failure : rejection;
     }
@@ -282,6 +301,12 @@ void HealthMonitor::start_due_probes(Polling polling) {
     if (target->mount_id != 0) failures = failed_calls(instance_, target->name);
     const bool is_suspect = failures != target->failures_seen || (is_provider && is_cache_failing);
     const HealthProbe::Outcome latest = target->probe.latest();
+    if (target->mount_id != 0) {
+      if (latest.error) target->outage_ns = Clock::system().monotonic_ns();
+      std::optional<Error> failing_writes = write_failure(instance_, target->name, target->outage_ns);
+      const ForkSafeLock lock(mutex_);
+      target->failing_writes = std::move(failing_writes);
+    }
     const std::optional<int64_t> interval_ms = target->interval_ms(polling, is_suspect, latest.error);
     const int64_t age_ms = (Clock::system().monotonic_ns() - latest.finished_ns) / 1'000'000;
     if (!interval_ms || (latest.finished_ns != 0 && age_ms < *interval_ms)) continue;

@@ -11,6 +11,7 @@
 
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
@@ -37,6 +38,11 @@ Result<void> reach_storage(FileSystem& backend, Deadline deadline) {
     }
   }
   if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend)) local->root().follow();
+  if (auto* database = dynamic_cast<SqlFileSystem*>(&backend)) {
+    const Result<FileInfo> root = backend.stat(context, PathView());
+    if (!root || !database->are_writes_blocked(deadline)) return drop_value(root);
+    return fail(ErrorCode::read_only, "another session holds the database's write lock");
+  }
   if (backend.traits().type != "queuefs") return drop_value(backend.stat(context, PathView()));
   // queuefs answers for its root without asking its store.
   const Result<FileInfo> queue = backend.stat(context, PathView::from_normal("/ragfs-health"));

@@ -28,6 +28,7 @@ using HealthCheck = std::function<Result<void>(Deadline)>;
 
 // Returns a check that sends one request to the storage of `backend`. It succeeds once the backend is destroyed.
 // The check's errors: those of the storage; stale_handle if a local directory works, but has lost its path.
+// read_only means that a database responds, but its writes are blocked.
 HealthCheck backend_check(std::weak_ptr<FileSystem> backend);
 // The same for a Redis server.
 HealthCheck redis_check(std::weak_ptr<redis::RedisClient> client);

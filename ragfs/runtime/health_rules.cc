@@ -37,6 +37,10 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   const bool is_cached = cached != cache.mounts.end() && cached->coordination;
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
   if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
+  if (failure && failure->code == ErrorCode::read_only && !(is_blocked && mount.cached)) {
+    return as(degraded, std::string(kFailingWritesReason), failure->message,
+              "check the storage's free space and permissions, and look for a stopped process that holds a lock");
+  }
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
   const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
   if (failure && !is_restricted) {

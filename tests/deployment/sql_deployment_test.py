@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from database_servers import database_server, postgresql  # noqa: F401
+from database_servers import database_server, pgbouncer, postgresql, psql, psql_command  # noqa: F401
 from deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
 from mariadb_proxy import ResettingProxy
 from support import reserved_port, run
@@ -18,30 +18,6 @@ pytestmark = pytest.mark.integration
 
 def sqlfs(folder, sql: dict):
     return config_file(folder, mounts=[{"path": "/", "type": "sqlfs", "durability": "none", "sql": sql}])
-
-
-def psql_command(database: dict) -> list:
-    return ["psql", "-XqAt", "-h", "127.0.0.1", "-p", str(database["port"]), "-U", database["user"], "postgres"]
-
-
-def psql(database: dict, statements: str) -> str:
-    return run([*psql_command(database), "-c", statements]).strip()
-
-
-@contextlib.contextmanager
-def pgbouncer(folder, database: dict, *settings: str):
-    """Yields the parameters of a mount through PgBouncer. All settings that are not given have their defaults."""
-    with reserved_port() as port:
-        (folder / "users").write_text('"ragfs" ""\n')
-        (folder / "pgbouncer.ini").write_text("\n".join(
-            ["[databases]", f"postgres = host=127.0.0.1 port={database['port']}", "[pgbouncer]",
-             "listen_addr = 127.0.0.1", f"listen_port = {port}", "unix_socket_dir =", "auth_type = trust",
-             f"auth_file = {folder}/users", *settings, ""]))
-        user = ["--user=postgres"] if os.geteuid() == 0 else []
-        pooled = {**database, "port": port}
-        with database_server(["/usr/sbin/pgbouncer", "--quiet", *user, folder / "pgbouncer.ini"],
-                             [*psql_command(pooled), "-c", "SELECT 1"], signal.SIGKILL):
-            yield pooled
 
 
 def exercise_concurrently(sql: dict, top: str) -> None:
@@ -145,7 +121,7 @@ def test_mariadb_needs_no_session_state(tmp_path):
     defaults = ["--autocommit=0", "--transaction-isolation=READ-UNCOMMITTED", "--character-set-server=gbk",
                 "--sql-mode=NO_BACKSLASH_ESCAPES,ANSI_QUOTES"]
     with mariadb_server(tmp_path, *defaults) as mariadb, ResettingProxy(mariadb.sql["port"]) as proxy:
-        pooled = {**mariadb.sql, "port": proxy.port, "tls": "off", "busy_timeout_ms": 17_000}
+        pooled = {**mariadb.sql, "port": proxy.port, "tls": "off", "busy_timeout_ms": 3_000}
         exercise_concurrently(pooled, "d")
         assert proxy.resets > 100
         config, awkward = sqlfs(tmp_path, pooled), "'\\\"?é€\\'; --"
@@ -155,7 +131,7 @@ def test_mariadb_needs_no_session_state(tmp_path):
         mariadb.run("USE tree; CREATE TABLE seen (secs INT); CREATE TRIGGER see AFTER INSERT ON files FOR EACH ROW "
                     "INSERT INTO seen VALUES (@@innodb_lock_wait_timeout)")
         succeeds("-c", config, "write", "/f", "committed")
-        assert mariadb.run("SELECT secs FROM tree.seen") == "17"
+        assert mariadb.run("SELECT secs FROM tree.seen") == "3"
 
         with subprocess.Popen([*mariadb.client, "--unbuffered", "tree"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                               text=True, bufsize=1) as other:

@@ -26,6 +26,9 @@ struct Dialect {
   std::string_view path_bytes;  // expression for the length of `path` in bytes
   bool counts_bytes = false;    // string positions in SQL count bytes if true, characters if false
   size_t max_path_bytes = kMaxPathBytes;
+  // Ends the sessions that hold the tree lock and whose client is silent, and returns a row for each. Parameter: the
+  // length of the silence in milliseconds. Empty if the server's own timeouts cover all such sessions.
+  std::string_view end_stalled_sessions = {};
 };
 
 extern const Dialect kSqliteDialect;

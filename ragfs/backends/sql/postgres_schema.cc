@@ -15,6 +15,15 @@ constexpr std::string_view kBegin =
 constexpr std::string_view kBeginExclusive =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock(7261676673)";
 
+// No timeout of the server ends a session whose client stops while it sends a statement or receives a result.
+// pg_locks shows the number of the tree lock in two halves.
+constexpr std::string_view kEndStalledSessions = R"sql(
+SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
+WHERE locktype = 'advisory' AND granted AND (classid::bigint << 32) + objid::bigint = 7261676673
+  AND datname = current_database() AND application_name = 'ragfs' AND wait_event IN ('ClientRead', 'ClientWrite')
+  AND state_change < clock_timestamp() - ? * interval '1 millisecond'
+)sql";
+
 // random() returns a double in [0, 1). The factor 9e15 is just below 2^53, the limit of exact integers in a double.
 constexpr std::string_view kPostgresTables = R"sql(
 CREATE TABLE files (
@@ -70,6 +79,7 @@ const Dialect kPostgresDialect = {
     .moved_path = "? || substr(path, ?)",
     .path_bytes = "octet_length(path)",
     .max_path_bytes = 2048,
+    .end_stalled_sessions = kEndStalledSessions,
 };
 
 Result<std::string> prepare_postgres(sql::Connection& connection) {

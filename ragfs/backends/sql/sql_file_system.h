@@ -85,6 +85,10 @@ class SqlFileSystem final : public FileSystem, public EpochStore {
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
 
+  // For health checks: takes and releases the lock that every mutation needs. It needs no right to write.
+  // Returns true if another session keeps the lock for more than 2 s, and false after any other result.
+  bool are_writes_blocked(Deadline deadline);
+
  private:
   // Mode of the tree-wide lock. Removes and renames take it exclusively, so that no file is created below a directory
   // that is being removed or moved.
@@ -100,7 +104,7 @@ class SqlFileSystem final : public FileSystem, public EpochStore {
   }
   // Creates or migrates the tables, and sets the traits that depend on the database.
   Result<void> prepare_database();
-  // Repeats a failed `attempt(bool& conflict)`. A busy SQLite database (would_block) is retried until busy_deadline().
+  // Repeats a failed `attempt(bool& conflict)`. A lock conflict (would_block) is retried until busy_deadline().
   // Any other failure is retried only if the attempt set `conflict`, up to kMaxAttempts attempts.
   // A conflict or would_block that is not retried goes through conflict_to_timeout(); other errors are returned as is.
   template <typename Attempt>
@@ -114,6 +118,9 @@ class SqlFileSystem final : public FileSystem, public EpochStore {
 
   // Runs one statement outside a transaction, and retries it on conflicts other than a duplicate key.
   Result<sql::QueryResult> run_alone(std::string_view statement, std::span<const sql::Param> params, Deadline deadline);
+
+  // Runs Dialect::end_stalled_sessions. Returns whether it has found a session.
+  bool end_stalled_sessions(Deadline deadline);
 
   // Converts a conflict that outlasted all retries into a timeout.
   static Error conflict_to_timeout(Error error);
@@ -140,13 +147,14 @@ auto SqlFileSystem::with_retries(const Context& ctx, const Attempt& attempt) {
     bool conflict = false;
     auto result = attempt(conflict);
     if (result) return result;
-    if (result.error().code == ErrorCode::would_block && config_.database == SqlConfig::Database::sqlite) {
+    if (result.error().code == ErrorCode::would_block) {
+      if (config_.database == SqlConfig::Database::sqlite) conflict = false;
+      if (end_stalled_sessions(ctx.deadline)) conflict = true;
       if (sql::may_retry_busy(busy_end)) continue;  // pauses first; does not count toward kMaxAttempts
-    } else if (!conflict && result.error().code != ErrorCode::would_block) {
+    } else if (!conflict) {
       return result;  // an ordinary error, such as not_found
-    } else if (conflict && ++conflicts < kMaxAttempts && !ctx.deadline.expired() && !is_interrupted()) {
-      continue;
     }
+    if (conflict && ++conflicts < kMaxAttempts && !ctx.deadline.expired() && !is_interrupted()) continue;
     // A conflict or would_block that may not be retried, or whose retries are exhausted.
     result = std::unexpected(conflict_to_timeout(std::move(result.error())));
     return result;
@@ -185,8 +193,6 @@ std::invoke_result_t<Operation, FileTable&> SqlFileSystem::transact(const Contex
     auto committed = transaction->commit(Deadline::earlier(ctx.deadline, lock_deadline(ctx)));
     if (committed) return result;
     conflict = committed.error().code == ErrorCode::would_block;
-    // The commit may have been applied, or may still be. Callers treat a timeout as an unknown outcome.
-    if (committed.error().code == ErrorCode::network) committed.error().code = ErrorCode::timeout;
     return std::unexpected(std::move(committed.error()));
   });
 }

@@ -1,4 +1,4 @@
-// SqlFileSystem: connection setup, configuration checks and durability.
+// SqlFileSystem: connection setup, configuration checks, stalled sessions and durability.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,6 +12,8 @@
 #include "ragfs/clients/sql/mariadb_connection.h"
 #endif
 #if RAGFS_WITH_POSTGRES
+#include "ragfs/base/drop_value.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/clients/sql/postgres_connection.h"
 #endif
 
@@ -42,7 +44,9 @@ Result<sql::Pool::Open> connector(const SqlConfig& config) {
     return [sqlite](Deadline deadline) { return open_sqlite(sqlite, deadline); };
   }
   sql::ServerAddress server = config.server;
-  server.lock_timeout_ms = config.busy_timeout_ms;
+  // A longer busy_timeout_ms is divided into equal waits, which with_retries() repeats.
+  const int64_t waits = std::max<int64_t>(1, (config.busy_timeout_ms + sql::kMaxLockWaitMs - 1) / sql::kMaxLockWaitMs);
+  server.lock_timeout_ms = config.busy_timeout_ms / waits;
 #if RAGFS_WITH_POSTGRES
   if (config.database == Database::postgresql) {
     server.sync_commits = config.durability == Durability::sync;
@@ -100,6 +104,9 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
 }  // namespace
 
 Result<void> SqlConfig::validate() const {
+  if (address_has_credentials(server.host) || url_has_credentials(server.database) || url_has_credentials(db_path)) {
+    return fail(ErrorCode::config, "host, database or db_path contains credentials; set user and password instead");
+  }
   if (busy_timeout_ms < 0 || busy_timeout_ms > INT32_MAX) {
     return fail(ErrorCode::config,
                 fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
@@ -124,7 +131,9 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   const bool in_memory = embedded && config.db_path == ":memory:";
   // SQLite allows one writer at a time. Each connection to ":memory:" would get a separate database.
   const int64_t connections = in_memory ? 1 : config.pool_size;
-  const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections, .embedded = embedded};
+  // Writers that wait for a lock must leave a connection for reads.
+  const int64_t writers = embedded ? 1 : std::max<int64_t>(1, connections - std::max<int64_t>(1, connections / 4));
+  const sql::PoolConfig pool{.connections = connections, .writers = writers, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
   fs->traits_.type = "sqlfs";
@@ -144,6 +153,26 @@ Result<void> SqlFileSystem::prepare_database() {
   if (!identity) return std::unexpected(std::move(identity.error()));
   traits_.identity = std::move(*identity);
   return probe_durability(config_, **connection, traits_);
+}
+
+bool SqlFileSystem::end_stalled_sessions(Deadline deadline) {
+  if (dialect_.end_stalled_sessions.empty() || deadline.expired()) return false;
+  auto connection = pool_.take(deadline, /*for_writing=*/false);
+  if (!connection) return false;
+  const sql::Param silence_ms = sql::kMaxSilenceMs;
+  const auto ended = (*connection)->run(dialect_.end_stalled_sessions, {&silence_ms, 1}, deadline);
+  return ended && !ended->rows.empty();
+}
+
+bool SqlFileSystem::are_writes_blocked(Deadline deadline) {
+  constexpr int64_t kBlockedAfterMs = 2'000;
+  const Result<void> locked = sql::retry_while_busy(Deadline::in_ms(kBlockedAfterMs), [&]() -> Result<void> {
+    // With a server, blocked writers may hold all connections that are lent for writing.
+    auto connection = pool_.take(deadline, /*for_writing=*/config_.database == Database::sqlite);
+    if (!connection) return std::unexpected(std::move(connection.error()));
+    return drop_value(sql::Transaction::begin(**connection, dialect_.begin, deadline));
+  });
+  return !locked && locked.error().code == ErrorCode::would_block && !end_stalled_sessions(deadline);
 }
 
 // SQLite with durability `atomic` syncs only at checkpoints, so this forces one.

@@ -1,5 +1,6 @@
 #include "ragfs/clients/sql/connection.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
@@ -24,6 +25,10 @@ Deadline Connection::stall_deadline(int64_t stall_timeout_ms, Deadline deadline)
   return Deadline::earlier(deadline, Deadline::in_ms(stall_timeout_ms * (is_bulk_ ? kBulkTimeoutFactor : 1)));
 }
 
+int64_t Connection::lock_wait_ms(int64_t lock_timeout_ms, Deadline deadline) {
+  return std::max<int64_t>(1, std::min(lock_timeout_ms, deadline.remaining_ns() / kNsPerMs / 2));
+}
+
 Error Connection::stall_error(std::string_view server, Deadline deadline) {
   const char* advice = deadline.expired() ? "" : "; check the server, or raise stall_timeout_ms if it is only slow";
   return {ErrorCode::timeout, std::string(server) + ": timed out waiting for the server" + advice};
@@ -44,8 +49,16 @@ Transaction::~Transaction() {
 
 Result<void> Transaction::commit(Deadline deadline) {
   RAGFS_PAUSE_POINT("sql.commit");
+  if (deadline.expired()) return fail(ErrorCode::timeout, "the deadline passed before the commit; nothing was done");
   auto done = connection_->script("COMMIT", deadline);
   if (done) connection_ = nullptr;
+  if (done || done.error().code == ErrorCode::would_block) return done;
+  // Any other error may follow the commit: a proxy has lost its server, the session was killed, or a sync has failed.
+  Error& error = done.error();
+  if (connection_->locks_file() && error.code != ErrorCode::io) return done;
+  if (!connection_->locks_file()) error.code = ErrorCode::timeout;
+  error.flags.outcome_unknown = true;
+  error.message.insert(0, "outcome unknown: ");
   return done;
 }
 

@@ -21,6 +21,12 @@ namespace ragfs::sql {
 
 inline constexpr size_t kMaxPreparedStatements = 128;  // per connection
 
+// A client that stops inside a transaction must not block other hosts. The server therefore ends a transaction whose
+// client is silent for kMaxSilenceMs. Another connection of that client may be waiting for a lock, and get it up to
+// kMaxLockWaitMs after the stop. All locks are free after the sum of both.
+inline constexpr int64_t kMaxSilenceMs = 8'000;
+inline constexpr int64_t kMaxLockWaitMs = 5'000;
+
 // A binary parameter. Like text parameters, it must stay valid until the call returns.
 struct Blob {
   std::string_view bytes;
@@ -67,6 +73,8 @@ class Connection {
  protected:
   // The end of one wait for the server. Each transfer of data starts a new wait.
   Deadline stall_deadline(int64_t stall_timeout_ms, Deadline deadline) const;
+  // Shortens a lock timeout, so that the server reports a conflict before the deadline. The result is at least 1.
+  static int64_t lock_wait_ms(int64_t lock_timeout_ms, Deadline deadline);
   // The error for such a wait that has ended without data. `server` is its URL.
   static Error stall_error(std::string_view server, Deadline deadline);
 
@@ -84,7 +92,8 @@ class Transaction {
   Transaction& operator=(const Transaction&) = delete;
   Transaction& operator=(Transaction&&) = delete;
   ~Transaction();
-  // Errors: as for Connection::run(). After timeout or network, the commit may or may not have taken effect.
+  // Sends nothing after the deadline. Errors: as for Connection::run(). An error has the flag outcome_unknown unless it
+  // proves that nothing was committed; from a server, its code is then timeout.
   Result<void> commit(Deadline deadline);
 
  private:

@@ -24,6 +24,7 @@ constexpr std::string_view kReadCommitted = "SET TRANSACTION ISOLATION LEVEL REA
 
 ErrorCode mariadb_error_code(unsigned int code) {
   constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT; MariaDB only
+  constexpr unsigned int kConnectionKilled = 1927;  // ER_CONNECTION_KILLED; MariaDB only
   switch (code) {
     case ER_LOCK_DEADLOCK:
     case ER_LOCK_WAIT_TIMEOUT: return ErrorCode::would_block;
@@ -38,6 +39,10 @@ ErrorCode mariadb_error_code(unsigned int code) {
     case ER_NET_PACKET_TOO_LARGE: return ErrorCode::too_large;
     case ER_BAD_DB_ERROR: return ErrorCode::config;
     case ER_DATA_TOO_LONG: return ErrorCode::invalid_argument;
+    case ER_SERVER_SHUTDOWN:
+    case ER_NET_READ_INTERRUPTED:
+    case ER_NET_WRITE_INTERRUPTED:
+    case kConnectionKilled: return ErrorCode::network;
     case kStatementTimeout: return ErrorCode::timeout;
     default: return code >= CR_MIN_ERROR && code <= CR_MAX_ERROR ? ErrorCode::network : ErrorCode::io;
   }
@@ -134,7 +139,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
   auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
   if (!ready) return std::unexpected(std::move(ready.error()));
-  opened->lock_timeout_secs_ = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
+  opened->lock_timeout_ms_ = address.lock_timeout_ms;
   const auto limit = opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline);
   if (!limit) return std::unexpected(limit.error());
   opened->max_packet_bytes_ = static_cast<uint64_t>(limit->rows.front().front().number);
@@ -229,9 +234,12 @@ Result<void> MariadbConnection::script(std::string_view statements, Deadline dea
 }
 
 Result<void> MariadbConnection::begin(std::string_view statements, Deadline deadline) {
-  return script(
-      fmt::format("SET SESSION innodb_lock_wait_timeout = {}; {}; {}", lock_timeout_secs_, kReadCommitted, statements),
-      deadline);
+  const int64_t lock_wait_secs = (lock_wait_ms(lock_timeout_ms_, deadline) + kMsPerSec - 1) / kMsPerSec;
+  // net_write_timeout covers a client that stops reading a result. Only MariaDB 10.3 and later execute the comment.
+  return script(fmt::format("SET SESSION innodb_lock_wait_timeout = {0}, net_write_timeout = {1} "
+                            "/*M!100300 , idle_transaction_timeout = {1} */; {2}; {3}",
+                            lock_wait_secs, kMaxSilenceMs / kMsPerSec, kReadCommitted, statements),
+                deadline);
 }
 
 // The server closes a connection that exceeds the limit, which would look like an outage.

@@ -51,7 +51,7 @@ class MariadbConnection final : public Connection {
   const std::string name_;  // server URL for error messages
   // The longest wait without data. It includes the lock timeout, because a server that waits for a lock sends nothing.
   const int64_t stall_timeout_ms_;
-  int64_t lock_timeout_secs_ = 0;
+  int64_t lock_timeout_ms_ = 0;
   uint64_t max_packet_bytes_ = 0;   // the server's max_allowed_packet
   std::optional<Error> timed_out_;  // replaces the error that the library reports for the failed wait
   bool usable_ = true;

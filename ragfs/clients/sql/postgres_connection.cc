@@ -28,6 +28,7 @@ ErrorCode postgres_error_code(std::string_view state) {
   if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;
   if (state == "23505") return ErrorCode::already_exists;     // unique_violation
   if (state == "57014") return ErrorCode::timeout;            // query_canceled
+  if (state == "25P03") return ErrorCode::network;            // idle_in_transaction_session_timeout
   if (state == "25006") return ErrorCode::read_only;          // read_only_sql_transaction
   if (state == "42501") return ErrorCode::permission_denied;  // insufficient_privilege
   if (state == "3D000") return ErrorCode::config;             // invalid_catalog_name
@@ -214,7 +215,7 @@ Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, De
   const ExecStatusType status = PQresultStatus(last.get());
   if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK || status == PGRES_EMPTY_QUERY) return last;
   Error why = error(last.get());
-  if (PQstatus(connection_.get()) == CONNECTION_BAD) usable_ = false;
+  if (PQstatus(connection_.get()) == CONNECTION_BAD || why.code == ErrorCode::network) usable_ = false;
   return std::unexpected(std::move(why));
 }
 
@@ -249,7 +250,8 @@ Result<void> PostgresConnection::begin(std::string_view statements, Deadline dea
   // Changes only the value `off`, so that other settings such as `remote_apply` stay in effect.
   constexpr std::string_view kSyncCommit =
       "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
-  return script(fmt::format("SET LOCAL lock_timeout = {}; {}; {}", lock_timeout_ms_, statements,
+  return script(fmt::format("SET LOCAL lock_timeout = {}; SET LOCAL idle_in_transaction_session_timeout = {}; {}; {}",
+                            lock_wait_ms(lock_timeout_ms_, deadline), kMaxSilenceMs, statements,
                             sync_commits_ ? kSyncCommit : ""),
                 deadline);
 }
