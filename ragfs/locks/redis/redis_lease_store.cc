@@ -20,7 +20,8 @@ constexpr size_t kMaxRenewalBatch = 512;
 // stale. Every write extends the lifetime of the hash to twice the expiry, so Redis deletes only abandoned hashes.
 
 // KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
-// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one.
+// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one, or by the
+// time of the new tokens in microseconds.
 // The first loop looks for a conflict at each path, above it and, for a tree lock, below it. A malformed token is a
 // conflict and is never removed. The second loop writes the tokens; an existing token keeps its suffix and kind T.
 // Every mode reports conflicts:
@@ -74,21 +75,27 @@ for i = 2, #KEYS do
   redis.call('HSET', key, path, string.format('%s:%s%06d000:%s', holder, time[1], time[2], kind))
   if redis.call('PTTL', key) < 2 * expire_ms then redis.call('PEXPIRE', key, 2 * expire_ms) end
 end
-return {removed}
+return {removed, time[1] * 1e6 + time[2]}
 )lua";
 
 // Removes the owner's tokens, except those that another store has adopted.
-// KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, then the paths.
+// KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, the paths, then a time in microseconds.
+// Tokens written after that time are kept, because this may be a delayed copy of a request, and the owner may have
+// acquired them again. Returns the time of the newest such token, or 0.
 constexpr std::string_view kDropScript = R"lua(
 local time = redis.call('TIME')
 local youngest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
+local newest = 0
 for i = 1, #KEYS do
   local token = redis.call('HGET', KEYS[i], ARGV[i + 3])
   local holder, ns = string.match(token or '', '^(.*):(%d+):[ET]$')
   local ours = holder == ARGV[1] or holder == ARGV[1] .. ARGV[2]
-  if ours and (ARGV[3] == '0' or ns / 1e9 <= youngest) then redis.call('HDEL', KEYS[i], ARGV[i + 3]) end
+  if ours and (ARGV[3] == '0' or ns / 1e9 <= youngest) then
+    local us = tonumber(string.sub(ns, 1, -4)) or 0
+    if us <= tonumber(ARGV[#ARGV]) then redis.call('HDEL', KEYS[i], ARGV[i + 3]) else newest = math.max(newest, us) end
+  end
 end
-return 1
+return newest
 )lua";
 
 // KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, then the mode: "adopt", or
@@ -198,6 +205,7 @@ Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const Requests&
   if (!reply) return std::unexpected(reply.error());
   if (!reply->is_array() || reply->items.empty()) return unexpected_lock_reply();
   stale_removed_ += static_cast<uint64_t>(reply->items[0].integer);
+  if (reply->items.size() == 2) server_time_us_ = reply->items[1].integer;
   if (reply->items.size() < 3) return std::optional<LockConflict>();
   return std::optional(conflict_in(*reply));
 }
@@ -264,7 +272,14 @@ void RedisLeaseStore::stop_renewing(const Requests& requests, const std::string&
 bool RedisLeaseStore::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
   std::vector<std::string> arguments = {owner, adopter_suffix_, std::to_string(min_age_ms)};
   arguments.insert(arguments.end(), paths.begin(), paths.end());
-  return run(drop_, paths, std::move(arguments)).has_value();
+  arguments.push_back(std::to_string(server_time_us_.load()));
+  constexpr int kMaxAttempts = 3;
+  for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
+    const auto newest_us = run(drop_, paths, arguments);
+    if (!newest_us || newest_us->integer == 0) return newest_us.has_value();
+    arguments.back() = std::to_string(newest_us->integer);  // the token was renewed
+  }
+  return false;
 }
 
 void RedisLeaseStore::release_later(const std::vector<std::string>& paths, const std::string& owner) {
@@ -325,6 +340,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
   std::vector<std::string> arguments = {std::to_string(expire_ms_), adopter_suffix_, std::string(mode)};
   std::vector<std::string> expected;
   std::vector<bool> trees;
+  std::vector<int64_t> renewed_ns;
   {
     const MutexLock lock(mutex_);
     for (const auto& [path, owner] : batch) {
@@ -333,6 +349,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
       const bool exact = held != nullptr && held->parked == held->count;
       expected.push_back(exact ? held->token : "");
       trees.push_back(held != nullptr && held->tree);
+      renewed_ns.push_back(held != nullptr ? held->renewed_ns : INT64_MAX);
       paths.push_back(path);
       arguments.insert(arguments.end(), {path, owner, expected.back()});
     }
@@ -345,7 +362,9 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
     const auto& [path, owner] = batch[i];
     std::string token = results->items[2 * i].text.str();
     // The token was stale before this renewal. Upstream may have taken a conflicting lock without removing it.
-    if (results->items[2 * i + 1].integer == 1) {
+    // The reply that said so may have been lost, so the local time counts too.
+    const bool is_overdue = !token.empty() && renewed_ns[i] < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
+    if (results->items[2 * i + 1].integer == 1 || is_overdue) {
       if (const auto found = run_acquire({{path, trees[i], {}}}, owner, "check"); !found || *found) {
         (void)drop({path}, owner, 0);
         token.clear();

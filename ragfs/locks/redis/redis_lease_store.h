@@ -111,6 +111,7 @@ class RedisLeaseStore final : public LeaseStore {
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
   std::atomic<uint64_t> stale_removed_{0};
+  std::atomic<int64_t> server_time_us_{0};  // of a recent token, so it is never ahead of the server's clock
 };
 
 }  // namespace ragfs
