@@ -69,6 +69,8 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
     return location.mount.file_system->write(guard->bound(ctx), location.in_mount(), data, 0, WriteFlag::create);
   });
   if (written) return data.size();
+  // Upstream accepts the acknowledgement of an unknown message, and OpenViking may repeat one.
+  if (location.plugin() == "queuefs" && written.error().code == ErrorCode::invalid_argument) return data.size();
   // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
   // skips the translation to localfs's AGFSPluginError.
   const bool is_encrypted = location.mount.file_system->traits().reads_whole;  // only EncryptedFileSystem sets it

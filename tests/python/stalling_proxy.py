@@ -19,6 +19,8 @@ class StallingProxy:
         self.triggers = []
         self.delay_s = 0.0  # per 16 KiB of a response
         self.cut_reply_to = None  # once, close the connection instead of answering the request that contains this
+        self.before_cut = lambda: None  # runs when the server has answered that request
+        self.cut_request = b""
         threading.Thread(target=self._accept, daemon=True).start()
 
     def stall(self) -> None:
@@ -68,7 +70,7 @@ class StallingProxy:
                 if is_held:
                     state.add("held")
                 if self.cut_reply_to and self.cut_reply_to in data:
-                    self.cut_reply_to = None
+                    self.cut_reply_to, self.cut_request = None, data
                     state.add("cut")
                 server.sendall(data)
                 if is_held:
@@ -88,5 +90,7 @@ class StallingProxy:
                 time.sleep(self.delay_s)
                 with contextlib.suppress(OSError):
                     client.sendall(data)
+        if "cut" in state:
+            self.before_cut()
         with contextlib.suppress(OSError):
             client.shutdown(socket.SHUT_RDWR)

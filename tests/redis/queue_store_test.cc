@@ -51,7 +51,9 @@ std::string call(QueueStore& store, uint32_t kind, const std::string& queue, con
     case 2:
       return format_result(store.names(), [](const auto& names) { return fmt::format("{}", fmt::join(names, ",")); });
     case 3: return format_result(store.peek(queue), describe);
-    case 4: return format_result(store.messages(queue), [](const auto& all) { return std::to_string(all.size()); });
+    case 4:
+      return format_result(store.messages(queue, UINT64_MAX),
+                           [](const auto& all) { return std::to_string(all.size()); });
     case 5:
       return format_result(store.status(queue), [](const QueueStatus& status) {
         return fmt::format("{} {}", status.pending, status.processing);
@@ -122,7 +124,7 @@ TEST_F(CaseA25, RacingConsumersGetEachMessageOnce) {
   }
   EXPECT_EQ(all.size(), static_cast<size_t>(kMessages));
   EXPECT_EQ(std::set<int>(all.begin(), all.end()).size(), static_cast<size_t>(kMessages));
-  EXPECT_TRUE(main_store->messages("q")->empty());
+  EXPECT_TRUE(main_store->messages("q", UINT64_MAX)->empty());
 }
 
 TEST_F(RedisQueueTest, CleanShutdownReleasesItsMessages) {
@@ -173,7 +175,7 @@ void expect_redelivery_after_timeout(RedisConfig config, const redis_test::Redis
   EXPECT_EQ(again.timestamp_ns, stuck.timestamp_ns);
   EXPECT_NE(again.id, stuck.id);
   EXPECT_EQ(describe(store.take("q").value()), "next") << "redelivery restarts the timeout";
-  ASSERT_TRUE(store.acknowledge("q", stuck.id));
+  EXPECT_EQ(store.acknowledge("q", stuck.id).error().code, ErrorCode::invalid_argument);
   const std::string kept = "{s}:ov:queue:q:msg:" + again.id;
   EXPECT_EQ(server.cli({"EXISTS", kept}), "1") << "the late acknowledgement has no effect";
   ASSERT_TRUE(store.acknowledge("q", again.id));

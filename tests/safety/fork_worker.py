@@ -257,11 +257,15 @@ def queue_consumers(mount: list, sections: dict) -> None:
         while message := dequeue(client):
             (received / message["data"]).touch(exist_ok=False)
             client.write("/m/q/ack", message["id"].encode())
+
+    def consume_and_unmount() -> None:
+        consume()
         client.unmount("/m")
 
-    children = [fork(consume, finalize=True) for _ in range(3)]
+    children = [fork(consume_and_unmount, finalize=True) for _ in range(3)]
     consume()
     join(*children)
+    client.unmount("/m")  # only now, because the children would recover the message that it holds
     assert sorted([held["data"], *os.listdir(received)]) == sorted(messages)
 
 

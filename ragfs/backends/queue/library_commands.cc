@@ -32,14 +32,6 @@ Result<RespValue> LibraryCommands::call(const Words& words, Repeat repeat, Deadl
   return run(one_command_, std::span(arguments).subspan(1, 1), arguments, repeat, deadline);
 }
 
-std::vector<Result<RespValue>> LibraryCommands::call_many(std::span<const Words> commands, Repeat repeat,
-                                                          Deadline deadline) {
-  std::vector<Result<RespValue>> replies;
-  replies.reserve(commands.size());
-  for (const Words& words : commands) replies.push_back(call(words, repeat, deadline));
-  return replies;
-}
-
 Result<RespValue> LibraryCommands::run(const RedisScript& script, std::span<const std::string> keys,
                                        std::span<const std::string> arguments, Repeat /*repeat*/, Deadline deadline) {
   return library_->run_script("ragfs." + script.digest(), std::string(script.text()), {keys.begin(), keys.end()},

@@ -21,7 +21,6 @@ class LibraryCommands final : public CommandRunner {
 
   // The library decides whether it retries, so `repeat` is not used.
   Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) override;
-  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline) override;
   Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
 

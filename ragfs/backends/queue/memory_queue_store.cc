@@ -14,6 +14,12 @@
 namespace ragfs {
 namespace {
 
+// Estimates for the containers and allocations.
+constexpr uint64_t kQueueOverheadBytes = 2048;
+constexpr uint64_t kMessageOverheadBytes = 192;
+
+uint64_t cost_of(const QueueMessage& message) { return kMessageOverheadBytes + message.data.size(); }
+
 class MemoryQueueStore final : public QueueStore {
  public:
   explicit MemoryQueueStore(const QueueConfig& config) : config_(config) {}
@@ -21,19 +27,20 @@ class MemoryQueueStore final : public QueueStore {
   Result<void> create(std::string_view queue) override {
     const ForkSafeLock lock(mutex_);
     if (queues_.contains(queue)) return queue_already_exists(queue);
+    if (auto charged = charge(kQueueOverheadBytes + queue.size()); !charged) return charged;
     queues_.emplace(queue, Queue());
     return {};
   }
 
   Result<uint64_t> remove(std::string_view queue) override {
     const ForkSafeLock lock(mutex_);
-    size_t messages = 0;
+    uint64_t freed_bytes = 0;
     const uint64_t removed = std::erase_if(queues_, [&](const auto& entry) {
       const bool matches = is_queue_or_below(entry.first, queue);
-      if (matches) messages += entry.second.pending.size() + entry.second.taken.size();
+      if (matches) freed_bytes += kQueueOverheadBytes + entry.first.size() + entry.second.bytes;
       return matches;
     });
-    total_ -= messages;
+    used_bytes_ -= freed_bytes;
     return removed;
   }
 
@@ -53,10 +60,9 @@ class MemoryQueueStore final : public QueueStore {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
-    if (total_ >= config_.max_messages)
-      return fail(ErrorCode::full, "the in-memory queues have reached max_messages; dequeue and acknowledge some");
+    if (auto charged = charge(cost_of(message)); !charged) return charged;
     queue->pending.push_back(message);
-    ++total_;
+    queue->bytes += cost_of(message);
     return {};
   }
 
@@ -89,10 +95,14 @@ class MemoryQueueStore final : public QueueStore {
     return queue->pending.front();
   }
 
-  Result<std::vector<QueueMessage>> messages(std::string_view name) override {
+  Result<std::vector<QueueMessage>> messages(std::string_view name, uint64_t max_bytes) override {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
+    uint64_t bytes = 0;
+    for (const Taken& taken : queue->taken) bytes += taken.message.size_bytes();
+    for (const QueueMessage& message : queue->pending) bytes += message.size_bytes();
+    if (bytes > max_bytes) return queue_too_large(max_bytes);
     std::vector<QueueMessage> all;
     for (const Taken& taken : queue->taken) all.push_back(taken.message);
     all.insert(all.end(), queue->pending.begin(), queue->pending.end());
@@ -110,7 +120,7 @@ class MemoryQueueStore final : public QueueStore {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
-    total_ -= queue->pending.size() + queue->taken.size();
+    used_bytes_ -= queue->bytes;
     *queue = Queue();
     return {};
   }
@@ -119,8 +129,19 @@ class MemoryQueueStore final : public QueueStore {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
-    const auto has_id = [&](const Taken& taken) { return taken.message.id == id; };
-    total_ -= std::erase_if(queue->taken, has_id);
+    const auto taken = std::ranges::find_if(queue->taken, [&](const Taken& each) { return each.message.id == id; });
+    uint64_t freed_bytes = 0;
+    if (taken != queue->taken.end()) {
+      freed_bytes = cost_of(taken->message);
+      queue->taken.erase(taken);
+    } else {
+      const auto pending = std::ranges::find(queue->pending, id, &QueueMessage::id);
+      if (pending == queue->pending.end()) return unknown_message_id();
+      freed_bytes = cost_of(*pending);
+      queue->pending.erase(pending);
+    }
+    queue->bytes -= freed_bytes;
+    used_bytes_ -= freed_bytes;
     return {};
   }
 
@@ -132,7 +153,18 @@ class MemoryQueueStore final : public QueueStore {
   struct Queue {
     std::deque<QueueMessage> pending;
     std::deque<Taken> taken;  // oldest delivery first
+    uint64_t bytes = 0;       // the cost of all messages
   };
+
+  Result<void> charge(uint64_t bytes) RAGFS_REQUIRES(mutex_) {
+    if (bytes > config_.capacity_bytes - used_bytes_) {
+      return fail(ErrorCode::full,
+                  fmt::format("queues in memory are limited to {} bytes; acknowledge messages, or set db_path",
+                              config_.capacity_bytes));
+    }
+    used_bytes_ += bytes;
+    return {};
+  }
 
   Queue* find(std::string_view name) RAGFS_REQUIRES(mutex_) {
     const auto it = queues_.find(name);
@@ -141,8 +173,7 @@ class MemoryQueueStore final : public QueueStore {
 
   const QueueConfig config_;
   Mutex mutex_;  // always taken with ForkSafeLock, so that a child of fork() finds it unlocked
-  // The pending and taken messages of all queues, which config_.max_messages limits.
-  size_t total_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t used_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, Queue, std::less<>> queues_ RAGFS_GUARDED_BY(mutex_);
 };
 
@@ -160,6 +191,16 @@ std::unexpected<Error> queue_not_found(std::string_view queue) {
 
 std::unexpected<Error> queue_already_exists(std::string_view queue) {
   return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
+}
+
+std::unexpected<Error> unknown_message_id() {
+  return fail(ErrorCode::invalid_argument,
+              "the queue has no message with this ID; it was acknowledged, cleared, or delivered again with a new ID");
+}
+
+std::unexpected<Error> queue_too_large(uint64_t max_bytes) {
+  return fail(ErrorCode::too_large,
+              fmt::format("the list of the queue's messages exceeds {} bytes; use status, peek or dequeue", max_bytes));
 }
 
 bool is_queue_or_below(std::string_view name, std::string_view queue) {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include <charconv>
 #include <cmath>
 #include <nlohmann/json.hpp>
 
@@ -33,24 +34,50 @@ int64_t parse_rfc3339(const std::string& text) {
   return int64_t{timegm(&parts)} * kNsPerSec + fraction_ns;
 }
 
+// The array of bytes is written and read without the JSON library, whose document takes 16 bytes for each element.
+// This text cannot occur inside a string, where quotes are escaped.
+constexpr std::string_view kDataArrayStart = "\"data\":[";
+
+// Decodes the array into `data`, and returns `text` with an empty array. Returns all of `text`, and leaves `data`
+// empty, unless the array has the compact form that both implementations write.
+std::string extract_data(std::string_view text, std::string& data) {
+  const size_t start = text.find(kDataArrayStart);
+  if (start == std::string_view::npos) return std::string(text);
+  const std::string_view before = text.substr(0, start + kDataArrayStart.size());
+  const char* const end = text.data() + text.size();
+  for (const char* at = text.data() + before.size();;) {
+    unsigned char byte = 0;
+    const auto [next, error] = std::from_chars(at, end, byte);
+    if (error != std::errc() || next == end || (*next != ',' && *next != ']')) break;
+    data.push_back(static_cast<char>(byte));
+    if (*next == ']') return std::string(before).append(next, end);
+    at = next + 1;
+  }
+  data.clear();
+  return std::string(text);
+}
+
 }  // namespace
 
 std::string message_text(const QueueMessage& message) {
-  Json row;
-  row["id"] = message.id;
-  auto bytes = Json::array();
-  for (const char byte : message.data) bytes.push_back(static_cast<unsigned char>(byte));
-  row["data"] = std::move(bytes);
-  row["timestamp"] = rfc3339(message.timestamp_ns);
-  return dump(row);
+  std::string text = fmt::format("{{\"id\":{},{}", dump(Json(message.id)), kDataArrayStart);
+  const std::string end = fmt::format("],\"timestamp\":\"{}\"}}", rfc3339(message.timestamp_ns));
+  text.reserve(text.size() + 4 * message.data.size() + end.size());
+  for (const char byte : message.data) {
+    const fmt::format_int digits(static_cast<unsigned char>(byte));
+    text.append(digits.data(), digits.size()).push_back(',');
+  }
+  if (!message.data.empty()) text.pop_back();
+  text += end;
+  return text;
 }
 
 Result<QueueMessage> parse_message(std::string_view text) {
-  const auto row = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  QueueMessage message;
+  const auto row = nlohmann::json::parse(extract_data(text, message.data), nullptr, /*allow_exceptions=*/false);
   if (!row.is_object() || !row.contains("id") || !row["id"].is_string() || !row.contains("data")) {
     return fail(ErrorCode::serialization, "the stored queue message is malformed");
   }
-  QueueMessage message;
   message.id = row["id"].get<std::string>();
   const auto& data = row["data"];
   if (data.is_string()) message.data = data.get<std::string>();

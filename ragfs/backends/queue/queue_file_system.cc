@@ -63,19 +63,43 @@ std::unexpected<Error> unsupported(std::string_view operation) {
   return fail(ErrorCode::invalid_operation, fmt::format("QueueFS does not support {}", operation));
 }
 
-Json message_json(const QueueMessage& message) {
-  Json out;
-  out["id"] = message.id;
-  out["data"] = message.data;
-  out["timestamp"] = static_cast<double>(message.timestamp_ns) / static_cast<double>(kNsPerSec);
-  return out;
+// Appends `message` as JSON. Returns false as soon as `out` exceeds `max_bytes`. Escaping can make the data six times
+// as long, so it is done in pieces, which avoids further copies of that size.
+bool append_json(const QueueMessage& message, uint64_t max_bytes, std::string& out) {
+  constexpr size_t kPieceBytes = 64 << 10;
+  out += fmt::format("{{\"id\":{},\"data\":\"", dump(Json(message.id)));
+  for (std::string_view rest = message.data; !rest.empty() && out.size() <= max_bytes;) {
+    size_t size = std::min(rest.size(), kPieceBytes);
+    // A character has up to three continuation bytes, which must stay in its piece.
+    while (size < std::min(rest.size(), kPieceBytes + 3) && (rest[size] & 0xc0) == 0x80) ++size;
+    const std::string quoted = dump(Json(rest.substr(0, size)));
+    out.append(quoted, 1, quoted.size() - 2);
+    rest.remove_prefix(size);
+  }
+  const double timestamp_secs = static_cast<double>(message.timestamp_ns) / static_cast<double>(kNsPerSec);
+  out += fmt::format("\",\"timestamp\":{}}}", dump(Json(timestamp_secs)));
+  return out.size() <= max_bytes;
 }
-
-Bytes json_bytes(const Json& json) { return Bytes::from_string(dump(json)); }
 
 Result<Bytes> message_bytes(Result<std::optional<QueueMessage>> message) {
   if (!message) return std::unexpected(std::move(message.error()));
-  return *message ? json_bytes(message_json(**message)) : Bytes::from_static("{}");
+  if (!*message) return Bytes::from_static("{}");
+  std::string text;
+  append_json(**message, UINT64_MAX, text);
+  return Bytes::from_string(std::move(text));
+}
+
+Result<Bytes> list_messages(QueueStore& store, std::string_view queue, uint64_t max_bytes) {
+  auto messages = store.messages(queue, max_bytes);
+  if (!messages) return std::unexpected(std::move(messages.error()));
+  std::string text = "[";
+  for (QueueMessage& message : *messages) {
+    if (text.size() > 1) text += ',';
+    if (!append_json(message, max_bytes, text)) return queue_too_large(max_bytes);
+    std::string().swap(message.data);
+  }
+  text += ']';
+  return Bytes::from_string(std::move(text));
 }
 
 FileInfo info_of(std::string_view name, bool is_dir, uint32_t mode) {
@@ -167,25 +191,19 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
     return fail_client_safe(
         ErrorCode::permission_denied,
         fmt::format("{} removes a message, so it needs the write scope and a plain read (not HEAD, a "
-                    "handle's stream or a digest); use peek instead",
+                    "handle's stream, a digest or a browser's address bar); use peek instead",
                     path.text()));
   }
   if (name == "dequeue") return message_bytes(store_->take(target.queue));
   if (name == "peek") return message_bytes(store_->peek(target.queue));
-  if (name == "messages") {
-    const auto messages = store_->messages(target.queue);
-    if (!messages) return std::unexpected(messages.error());
-    auto list = Json::array();
-    for (const QueueMessage& message : *messages) list.push_back(message_json(message));
-    return json_bytes(list);
-  }
+  if (name == "messages") return list_messages(*store_, target.queue, ctx.max_queue_listing_bytes);
   const auto status = store_->status(target.queue);
   if (!status) return std::unexpected(status.error());
   if (name == "size") return Bytes::from_string(std::to_string(status->pending));
   Json out;
   out["pending"] = status->pending;
   out["processing"] = status->processing;
-  return json_bytes(out);
+  return Bytes::from_string(dump(out));
 }
 
 Result<FileContent> QueueFileSystem::read_file(const Context& ctx, PathView path) {

@@ -21,6 +21,7 @@ struct QueueMessage {
   std::string id;  // UUID
   std::string data;
   int64_t timestamp_ns = 0;  // wall clock
+  uint64_t size_bytes() const { return id.size() + data.size(); }
 };
 
 struct QueueStatus {
@@ -31,14 +32,13 @@ struct QueueStatus {
 struct QueueConfig {
   // The SQLite file; empty keeps the messages in memory.
   std::string db_path;
-  // When the file is opened and no other process uses it, messages delivered at least this long ago become pending
-  // again. 0 recovers all of them.
+  // The unacknowledged messages of a consumer that has ended become pending again this long after their delivery.
   int64_t recover_stale_secs = 0;
   // A message that stays unacknowledged for this long is redelivered under a new ID, so that a late acknowledgement
   // from the previous consumer has no effect. 0 disables the timeout.
   int64_t visibility_timeout_secs = 0;
-  int64_t busy_timeout_ms = 5'000;   // maximum wait for the database's write lock
-  size_t max_messages = 10'000'000;  // in-memory store only; the total of all queues
+  int64_t busy_timeout_ms = 5'000;       // maximum wait for the database's write lock
+  uint64_t capacity_bytes = 1ULL << 30;  // in-memory store only; all messages and queues, with their overhead
 
   Durability durability = Durability::sync;  // of the database file
 
@@ -67,11 +67,13 @@ class QueueStore {
   // Returns the first pending message without delivering it, or nullopt if there is none.
   virtual Result<std::optional<QueueMessage>> peek(std::string_view queue) = 0;
   // Returns the pending and processing messages, oldest first.
-  virtual Result<std::vector<QueueMessage>> messages(std::string_view queue) = 0;
+  // Errors: too_large if their IDs and data exceed `max_bytes`.
+  virtual Result<std::vector<QueueMessage>> messages(std::string_view queue, uint64_t max_bytes) = 0;
   virtual Result<QueueStatus> status(std::string_view queue) = 0;
   // Deletes the pending and processing messages. The queue remains.
   virtual Result<void> clear(std::string_view queue) = 0;
-  // Deletes a delivered message. An unknown ID is not an error.
+  // Deletes a message, also one that has become pending again because its consumer has ended.
+  // Errors: invalid_argument if the queue has no message with this ID.
   virtual Result<void> acknowledge(std::string_view queue, std::string_view id) = 0;
 
  protected:
@@ -81,6 +83,8 @@ class QueueStore {
 
 std::unexpected<Error> queue_not_found(std::string_view queue);
 std::unexpected<Error> queue_already_exists(std::string_view queue);
+std::unexpected<Error> unknown_message_id();
+std::unexpected<Error> queue_too_large(uint64_t max_bytes);
 
 // Whether `name` is `queue` or nested in it.
 bool is_queue_or_below(std::string_view name, std::string_view queue);

@@ -73,10 +73,10 @@ TEST_P(QueueTest, DeliversInOrderAndDeletesOnAcknowledge) {
   EXPECT_EQ(one.timestamp_ns, 1'700'000'000'500'000'000);
   EXPECT_EQ(store_->status("q")->pending, 2U);
   EXPECT_EQ(store_->status("q")->processing, 1U);
-  EXPECT_EQ(store_->messages("q")->size(), 3U);
+  EXPECT_EQ(store_->messages("q", UINT64_MAX)->size(), 3U);
   ASSERT_TRUE(store_->acknowledge("q", one.id).has_value());
-  ASSERT_TRUE(store_->acknowledge("q", "unknown").has_value());
-  EXPECT_EQ(store_->messages("q")->size(), 2U);
+  EXPECT_EQ(store_->acknowledge("q", "unknown").error().code, ErrorCode::invalid_argument);
+  EXPECT_EQ(store_->messages("q", UINT64_MAX)->size(), 2U);
   EXPECT_EQ(take(*store_).data, "two");
   ASSERT_TRUE(store_->clear("q").has_value());
   EXPECT_EQ(take(*store_).data, "");
@@ -132,7 +132,7 @@ TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
   }
   EXPECT_EQ(count, static_cast<size_t>(kMessages));
   EXPECT_EQ(all.size(), static_cast<size_t>(kMessages));
-  EXPECT_TRUE(store_->messages("q")->empty());
+  EXPECT_TRUE(store_->messages("q", UINT64_MAX)->empty());
 }
 
 TEST_P(CaseA22, RedeliversAfterTheVisibilityTimeout) {
@@ -148,10 +148,10 @@ TEST_P(CaseA22, RedeliversAfterTheVisibilityTimeout) {
   EXPECT_TRUE(visibility_deadline.expired()) << "redelivered before the visibility timeout";
   EXPECT_EQ(redelivered.data, "work");
   EXPECT_NE(redelivered.id, stuck.id);
-  ASSERT_TRUE(store_->acknowledge("q", stuck.id).has_value());
-  EXPECT_EQ(store_->messages("q")->size(), 1U) << "the late acknowledgement has no effect";
+  EXPECT_EQ(store_->acknowledge("q", stuck.id).error().code, ErrorCode::invalid_argument);
+  EXPECT_EQ(store_->messages("q", UINT64_MAX)->size(), 1U) << "the late acknowledgement has no effect";
   ASSERT_TRUE(store_->acknowledge("q", redelivered.id).has_value());
-  EXPECT_TRUE(store_->messages("q")->empty());
+  EXPECT_TRUE(store_->messages("q", UINT64_MAX)->empty());
 }
 
 class QueueFileTest : public QueueTest {};
@@ -248,7 +248,7 @@ TEST_P(QueueFileTest, AcknowledgesMessagesFromTheOldSchema) {
   const QueueMessage message = take(*store_);
   EXPECT_EQ(message.data, "text");
   ASSERT_TRUE(store_->acknowledge("q", message.id).has_value());
-  EXPECT_TRUE(store_->messages("q")->empty());
+  EXPECT_TRUE(store_->messages("q", UINT64_MAX)->empty());
 }
 
 }  // namespace

@@ -23,21 +23,32 @@ constexpr int64_t kTimeoutMs = 2'000;
 //   pending      per queue: list of message IDs in delivery order
 //   processing   per queue: sorted set of the unacknowledged deliveries. A member is "ID|INSTANCE", where INSTANCE is
 //                the consumer. Its score is the time of the delivery in seconds.
-//   meta         per queue: hash of the creation and update times, and the ID of the request that created it
+//   meta         per queue: hash of the creation and update times
 //   heartbeat    per consumer: exists while the consumer is alive
 //   leader       the consumer that requeues the messages of dead consumers
+//   request      per mutation: its result, for a minute
 
-// KEYS: names, meta. ARGV: queue, current time, request ID. Returns 1 if this request created the queue, even if it did
-// so in an earlier attempt whose reply was lost.
+// Surrounds the script of a mutation. The client repeats a request whose reply was lost, and other clients may act
+// between the attempts. A repeated push would then restore an acknowledged message, and a repeated clear would delete
+// new ones. The last key is unique to the request and stores its result. SET fails only if the server is out of memory
+// and the script has changed nothing.
+constexpr std::string_view kOnce = R"lua(
+local earlier = redis.call('GET', KEYS[#KEYS])
+if earlier then return tonumber(earlier) or false end
+local result = (function() {} end)()
+redis.pcall('SET', KEYS[#KEYS], tostring(result), 'EX', 60)
+return result
+)lua";
+
+// KEYS: names, meta. ARGV: queue, current time. Returns 0 if the queue exists.
 constexpr std::string_view kCreate = R"lua(
-if redis.call('SADD', KEYS[1], ARGV[1]) == 1 then
-  redis.call('HSET', KEYS[2], 'created_at', ARGV[2], 'last_updated', ARGV[2], 'create_request', ARGV[3])
-end
-return redis.call('HGET', KEYS[2], 'create_request') == ARGV[3] and 1 or 0
+if redis.call('SADD', KEYS[1], ARGV[1]) == 0 then return 0 end
+redis.call('HSET', KEYS[2], 'created_at', ARGV[2], 'last_updated', ARGV[2])
+return 1
 )lua";
 
 // KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
-// Returns false if the queue does not exist. NX keeps a retry from adding a message that is still stored.
+// Returns false if the queue does not exist.
 constexpr std::string_view kPush = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 if redis.call('SET', KEYS[2], ARGV[3], 'NX') then
@@ -45,6 +56,17 @@ if redis.call('SET', KEYS[2], ARGV[3], 'NX') then
   redis.call('HSET', KEYS[4], 'last_updated', ARGV[4])
 end
 return 1
+)lua";
+
+// KEYS: messages. Returns the first of them, up to the one that reaches 1 MiB. A missing message is ''.
+constexpr std::string_view kRead = R"lua(
+local messages, bytes = {}, 0
+for i, key in ipairs(KEYS) do
+  messages[i] = redis.call('GET', key) or ''
+  bytes = bytes + #messages[i]
+  if bytes >= 1048576 then break end
+end
+return messages
 )lua";
 
 // KEYS: names, pending, processing, heartbeat.
@@ -87,20 +109,29 @@ end
 return ''
 )lua";
 
-// KEYS: names, processing, message. ARGV: queue, message ID.
+// KEYS: names, processing, message, pending. ARGV: queue, message ID. Returns 0 if there is no such message.
+// An ACL may deny LREM. The ID then stays in the list, and take skips it.
 constexpr std::string_view kAcknowledge = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
   if string.sub(member, 1, #ARGV[2] + 1) == ARGV[2] .. '|' then
     redis.call('ZREM', KEYS[2], member)
-    return redis.call('DEL', KEYS[3])
+    redis.call('DEL', KEYS[3])
+    return 1
   end
 end
-return 0
+if redis.call('DEL', KEYS[3]) == 0 then return 0 end
+redis.pcall('LREM', KEYS[4], 1, ARGV[2])
+return 1
 )lua";
 
-// KEYS: pending, processing. ARGV: message key prefix.
+// KEYS: pending, processing, names, meta. ARGV: message key prefix, queue, 'clear' or 'remove'.
 constexpr std::string_view kClear = R"lua(
+if redis.call('SISMEMBER', KEYS[3], ARGV[2]) == 0 then return false end
+if ARGV[3] == 'remove' then
+  redis.call('SREM', KEYS[3], ARGV[2])
+  redis.call('DEL', KEYS[4])
+end
 for _, id in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do redis.call('DEL', ARGV[1] .. id) end
 for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
   redis.call('DEL', ARGV[1] .. string.match(member, '^[^|]*'))
@@ -141,6 +172,8 @@ std::string message_id_of(std::string_view member) { return std::string(member.s
 
 }  // namespace
 
+RedisQueueStore::OnceScript::OnceScript(std::string_view body) : text(fmt::format(kOnce, body)) {}
+
 RedisQueueStore::RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::string_view service_name, Times times)
     : redis_(std::move(redis)),
       prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),  // {NAME} is a Redis Cluster hash tag
@@ -149,6 +182,7 @@ RedisQueueStore::RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::stri
       create_(kCreate),
       push_(kPush),
       take_(kTake),
+      read_(kRead),
       acknowledge_(kAcknowledge),
       clear_(kClear),
       elect_leader_(kElectLeader),
@@ -204,11 +238,22 @@ Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_vi
   return reply;
 }
 
+Result<int64_t> RedisQueueStore::run_once(const OnceScript& once, std::string_view queue, std::vector<std::string> keys,
+                                          const std::vector<std::string>& arguments) {
+  keys.push_back(prefix_ + "request:" + random_uuid());
+  auto reply = run(once.script, queue, keys, arguments);
+  if (reply) return reply->integer;
+  // Even an error reply may belong to the second attempt, after the first was applied.
+  reply.error().flags.outcome_unknown = reply.error().code == ErrorCode::io;
+  if (reply.error().flags.outcome_unknown) reply.error().message += "; outcome unknown";
+  return std::unexpected(std::move(reply.error()));
+}
+
 Result<void> RedisQueueStore::create(std::string_view queue) {
-  const auto created = run(create_, queue, {prefix_ + "names", key(queue, "meta")},
-                           {std::string(queue), std::to_string(now_secs()), random_uuid()});
+  const auto created = run_once(create_, queue, {prefix_ + "names", key(queue, "meta")},
+                                {std::string(queue), std::to_string(now_secs())});
   if (!created) return std::unexpected(created.error());
-  if (created->integer == 0) return queue_already_exists(queue);
+  if (*created == 0) return queue_already_exists(queue);
   return {};
 }
 
@@ -227,12 +272,14 @@ Result<bool> RedisQueueStore::exists(std::string_view queue) {
   return member->integer == 1;
 }
 
-Result<void> RedisQueueStore::delete_messages(std::string_view queue) {
+Result<void> RedisQueueStore::delete_messages(std::string_view queue, std::string_view mode) {
   {
     const MutexLock lock(mutex_);
     std::erase_if(taken_, [&](const auto& entry) { return entry.second == queue; });
   }
-  return drop_value(run(clear_, queue, {key(queue, "pending"), key(queue, "processing")}, {key(queue, "msg:")}));
+  return drop_value(run_once(clear_, queue,
+                             {key(queue, "pending"), key(queue, "processing"), prefix_ + "names", key(queue, "meta")},
+                             {key(queue, "msg:"), std::string(queue), std::string(mode)}));
 }
 
 Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
@@ -241,20 +288,19 @@ Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
   uint64_t removed = 0;
   for (const std::string& name : *all) {
     if (!is_queue_or_below(name, queue)) continue;
-    // Remove the name first, so that concurrent pushes fail.
-    const auto taken = call({"SREM", prefix_ + "names", name});
-    if (!taken) return std::unexpected(taken.error());
-    if (auto emptied = delete_messages(name); !emptied) return std::unexpected(std::move(emptied.error()));
-    if (auto deleted = call({"DEL", key(name, "meta")}); !deleted) return std::unexpected(std::move(deleted.error()));
-    ++removed;
+    const Result<void> deleted = delete_messages(name, "remove");
+    if (!deleted && deleted.error().code != ErrorCode::not_found) return std::unexpected(deleted.error());
+    if (deleted) ++removed;
   }
   return removed;
 }
 
 Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& message) {
-  return drop_value(run(push_, queue,
-                        {prefix_ + "names", key(queue, "msg:" + message.id), key(queue, "pending"), key(queue, "meta")},
-                        {std::string(queue), message.id, message_text(message), std::to_string(now_secs())}));
+  std::vector<std::string> arguments = {std::string(queue), message.id, "", std::to_string(now_secs())};
+  arguments[2] = message_text(message);  // the initializer list would copy it
+  return drop_value(run_once(
+      push_, queue, {prefix_ + "names", key(queue, "msg:" + message.id), key(queue, "pending"), key(queue, "meta")},
+      arguments));
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
@@ -288,7 +334,7 @@ Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue
   }
 }
 
-Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue) {
+Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
   if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
   // Read pending first, so that a message that is dequeued concurrently appears in both lists rather than in neither.
   const auto pending = call({"LRANGE", key(queue, "pending"), "0", "-1"});
@@ -303,15 +349,24 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
       if (seen.insert(id).second) keys.push_back(key(queue, "msg:" + id));
     }
   }
-  std::vector<Words> commands;
-  for (const std::string& name : keys) commands.push_back({"GET", name});
+  constexpr size_t kKeysPerRead = 256;
   std::vector<QueueMessage> messages;
-  for (const auto& reply : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeoutMs))) {
-    if (!reply) return io_error(reply.error());
-    if (reply->is_null()) continue;
-    auto message = parse_message(reply->text.view());
-    if (!message) return std::unexpected(std::move(message.error()));
-    messages.push_back(std::move(*message));
+  uint64_t bytes = 0;
+  for (std::span<const std::string> rest = keys; !rest.empty();) {
+    const auto batch = rest.first(std::min(rest.size(), kKeysPerRead));
+    const auto texts = run(read_, queue, std::vector<std::string>(batch.begin(), batch.end()), {});
+    if (!texts) return std::unexpected(texts.error());
+    if (texts->items.empty() || texts->items.size() > batch.size())
+      return io_error({ErrorCode::invalid_data, "unexpected reply"});
+    rest = rest.subspan(texts->items.size());
+    for (const RespValue& text : texts->items) {
+      if (text.text.empty()) continue;
+      auto message = parse_message(text.text.view());
+      if (!message) return std::unexpected(std::move(message.error()));
+      bytes += message->size_bytes();
+      if (bytes > max_bytes) return queue_too_large(max_bytes);
+      messages.push_back(std::move(*message));
+    }
   }
   return messages;
 }
@@ -325,18 +380,18 @@ Result<QueueStatus> RedisQueueStore::status(std::string_view queue) {
   return QueueStatus{static_cast<uint64_t>(pending->integer), static_cast<uint64_t>(processing->integer)};
 }
 
-Result<void> RedisQueueStore::clear(std::string_view queue) {
-  if (auto found = check_exists(queue); !found) return found;
-  return delete_messages(queue);
-}
+Result<void> RedisQueueStore::clear(std::string_view queue) { return delete_messages(queue, "clear"); }
 
 Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_view id) {
   const std::string text(id);
-  const auto done = run(acknowledge_, queue, {prefix_ + "names", key(queue, "processing"), key(queue, "msg:" + text)},
-                        {std::string(queue), text});
+  const auto done =
+      run_once(acknowledge_, queue,
+               {prefix_ + "names", key(queue, "processing"), key(queue, "msg:" + text), key(queue, "pending")},
+               {std::string(queue), text});
   if (!done) return std::unexpected(done.error());
   const MutexLock lock(mutex_);
   taken_.erase(text);
+  if (*done == 0) return unknown_message_id();
   return {};
 }
 
@@ -397,7 +452,7 @@ Result<void> RedisQueueStore::recover(const std::string& queue, bool is_leader) 
     if (!*in_progress) abandoned.emplace_back(member);
   }
   if (abandoned.empty()) return {};
-  return drop_value(run(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned));
+  return drop_value(run_once(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned));
 }
 
 }  // namespace ragfs::redis

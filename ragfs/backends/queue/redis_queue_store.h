@@ -47,19 +47,30 @@ class RedisQueueStore final : public QueueStore {
   Result<void> push(std::string_view queue, const QueueMessage& message) override;
   Result<std::optional<QueueMessage>> take(std::string_view queue) override;
   Result<std::optional<QueueMessage>> peek(std::string_view queue) override;
-  Result<std::vector<QueueMessage>> messages(std::string_view queue) override;
+  Result<std::vector<QueueMessage>> messages(std::string_view queue, uint64_t max_bytes) override;
   Result<QueueStatus> status(std::string_view queue) override;
   Result<void> clear(std::string_view queue) override;
   Result<void> acknowledge(std::string_view queue, std::string_view id) override;
 
  private:
+  // A script that returns an integer, and that has no further effect if its request is repeated; see run_once().
+  struct OnceScript {
+    explicit OnceScript(std::string_view body);
+    const std::string text;
+    const RedisScript script{text};
+  };
+
   std::string key(std::string_view queue, std::string_view suffix) const;
   std::string alive_key(std::string_view instance) const;
   // Errors: io. run() also returns not_found if the script reports that the queue does not exist.
   Result<RespValue> call(std::initializer_list<std::string_view> words);
   Result<RespValue> run(const RedisScript& script, std::string_view queue, const std::vector<std::string>& keys,
                         const std::vector<std::string>& arguments);
-  Result<void> delete_messages(std::string_view queue);
+  // Like run(), for a mutation. An io error has the flag outcome_unknown.
+  Result<int64_t> run_once(const OnceScript& once, std::string_view queue, std::vector<std::string> keys,
+                           const std::vector<std::string>& arguments);
+  // `mode` is "clear", or "remove" to delete the queue too.
+  Result<void> delete_messages(std::string_view queue, std::string_view mode);
   void start_heartbeat();
   void reset_in_child();
   void heartbeat_loop();
@@ -76,14 +87,15 @@ class RedisQueueStore final : public QueueStore {
   const std::string prefix_;  // common prefix of all keys
   std::string instance_;      // UUID; changes only during fork()
   const Times times_;
-  const RedisScript create_;
-  const RedisScript push_;
+  const OnceScript create_;
+  const OnceScript push_;
   const RedisScript take_;
-  const RedisScript acknowledge_;
-  const RedisScript clear_;
+  const RedisScript read_;
+  const OnceScript acknowledge_;
+  const OnceScript clear_;
   const RedisScript elect_leader_;
   const RedisScript resign_;
-  const RedisScript requeue_;
+  const OnceScript requeue_;
   Mutex mutex_;
   CondVar changed_;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -1,10 +1,11 @@
 // The SQLite queue store. Schema and values match upstream RAGFS, so both can use one `queue.db` alternately.
 //
-// Crash recovery: every process that has the database open holds a shared lock on `queue.db.lock`. A process that finds
-// no other holder at startup makes the unacknowledged messages pending again.
+// Crash recovery: a delivered message has the random ID of its consumer in the column `consumer`, which upstream
+// ignores. A consumer locks the byte of `queue.db.lock` at that offset, and the kernel releases the lock when the
+// process ends. Any other process then makes the consumer's messages pending again. Messages without a consumer come
+// from upstream or version 0.2.0, and are recovered when the file is opened, as upstream does.
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -29,7 +30,7 @@ using sql::Param;
 using sql::QueryResult;
 
 constexpr std::string_view kBegin = "BEGIN IMMEDIATE";
-constexpr int64_t kMaxRecoveryWaitMs = 30'000;
+constexpr int64_t kRecoveryIntervalMs = 1'000;
 
 constexpr std::string_view kSchema = R"sql(
 CREATE TABLE IF NOT EXISTS queue_metadata (
@@ -53,58 +54,56 @@ CREATE TABLE IF NOT EXISTS queue_messages (
 constexpr std::string_view kIndexes = R"sql(
 CREATE INDEX IF NOT EXISTS idx_queue_status ON queue_messages(queue_name, status, id);
 CREATE INDEX IF NOT EXISTS idx_queue_message_id ON queue_messages(queue_name, message_id);
+CREATE INDEX IF NOT EXISTS idx_queue_consumer ON queue_messages(consumer, processing_started_at)
+  WHERE status = 'processing';
 INSERT OR IGNORE INTO queue_metadata (queue_name) SELECT DISTINCT queue_name FROM queue_messages;
 )sql";
 
-// The flock() that shows other processes that this process has the database open. Thread-safe.
-class InUseLock {
+// The locks that show which consumers are running. Thread-safe.
+class ConsumerLocks {
  public:
-  explicit InUseLock(std::string path) : path_(std::move(path)), fork_guard_([this] { drop_inherited(); }) {}
-  ~InUseLock() {
+  explicit ConsumerLocks(std::string path) : path_(std::move(path)), fork_guard_([this] { close_file(); }) {}
+  ~ConsumerLocks() {
     const ForkSafeLock lock(mutex_);
-    if (fd_ >= 0) ::close(std::exchange(fd_, -1));
+    close_file();
   }
-  // Takes the lock exclusively if no other process has it, and returns whether it did.
-  Result<bool> try_lock_exclusive() {
-    const Result<void> locked = take(LOCK_EX | LOCK_NB);
-    if (!locked && locked.error().sys_errno != EWOULDBLOCK) return std::unexpected(locked.error());
-    return locked.has_value();
+  // Returns the ID of this consumer, which is positive. The first call in each process takes the lock.
+  Result<int64_t> own_id() {
+    const ForkSafeLock lock(mutex_);
+    if (fd_ >= 0) return id_;
+    id_ = static_cast<int64_t>(random_u64() >> 2) + 1;
+    fd_ = ::open(path_.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    struct flock range = byte_at(id_);
+    if (fd_ >= 0 && ::fcntl(fd_, F_OFD_SETLK, &range) == 0) return id_;
+    const int error = errno;
+    close_file();
+    return std::unexpected(error_from_errno(error, "queue database " + path_));
   }
-  // Takes the lock in shared mode. If this process holds it exclusively, flock() converts it.
-  Result<void> lock_shared() {
-    if (holds_shared_) return {};
-    // Another process has the lock exclusively while it migrates and recovers the database.
-    const Result<void> locked = sql::retry_while_busy(Deadline::in_ms(kMaxRecoveryWaitMs), [&]() -> Result<void> {
-      const Result<void> taken = take(LOCK_SH | LOCK_NB);
-      if (taken || taken.error().sys_errno != EWOULDBLOCK) return taken;
-      return fail(ErrorCode::would_block, path_ + " is held by another process that is still starting; try again");
-    });
-    if (locked) holds_shared_ = true;
-    return locked;
+  // Requires a successful own_id(). Returns false in case of doubt.
+  bool has_ended(int64_t id) {
+    const ForkSafeLock lock(mutex_);
+    struct flock range = byte_at(id);
+    return id != id_ && ::fcntl(fd_, F_OFD_GETLK, &range) == 0 && range.l_type == F_UNLCK;
   }
 
  private:
-  Result<void> take(int operation) {
-    int fd = -1;
-    {
-      const ForkSafeLock lock(mutex_);
-      if (fd_ < 0) fd_ = ::open(path_.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-      fd = fd_;
-      if (fd < 0) return std::unexpected(error_from_errno(errno, "queue database " + path_));
-    }
-    if (::flock(fd, operation) != 0) return std::unexpected(error_from_errno(errno, "queue database " + path_));
-    return {};
+  static struct flock byte_at(int64_t offset) {
+    struct flock range = {};
+    range.l_type = F_WRLCK;
+    range.l_whence = SEEK_SET;
+    range.l_start = offset;
+    range.l_len = 1;
+    return range;
   }
-  // A child's copy of the lock would prevent the recovery of a dead parent's messages.
-  void drop_inherited() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+  // Also runs in a child of fork(), whose copy of the lock would prevent the recovery of a dead parent's messages.
+  void close_file() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
     if (fd_ >= 0) ::close(std::exchange(fd_, -1));
-    holds_shared_ = false;
   }
 
   const std::string path_;
   Mutex mutex_;
   int fd_ RAGFS_GUARDED_BY(mutex_) = -1;
-  std::atomic<bool> holds_shared_{false};
+  int64_t id_ RAGFS_GUARDED_BY(mutex_) = 0;
   const ForkGuard fork_guard_;
 };
 
@@ -112,12 +111,11 @@ class SqliteQueueStore final : public QueueStore {
  public:
   explicit SqliteQueueStore(const QueueConfig& config)
       : config_(config),
-        in_use_lock_(config.db_path + ".lock"),
+        consumers_(config.db_path + ".lock"),
         pool_({.connections = 4, .writers = 1, .embedded = true}, [config](Deadline) { return connect(config); }) {}
 
-  // Creates or migrates the tables. With `recover`, also makes stale unacknowledged messages pending again.
-  Result<void> prepare(bool recover);
-  InUseLock& in_use_lock() { return in_use_lock_; }
+  // Creates or migrates the tables, and recovers the messages of consumers that have ended.
+  Result<void> prepare();
 
   Result<void> create(std::string_view queue) override;
   Result<uint64_t> remove(std::string_view queue) override;
@@ -126,7 +124,7 @@ class SqliteQueueStore final : public QueueStore {
   Result<void> push(std::string_view queue, const QueueMessage& message) override;
   Result<std::optional<QueueMessage>> take(std::string_view queue) override;
   Result<std::optional<QueueMessage>> peek(std::string_view queue) override;
-  Result<std::vector<QueueMessage>> messages(std::string_view queue) override;
+  Result<std::vector<QueueMessage>> messages(std::string_view queue, uint64_t max_bytes) override;
   Result<QueueStatus> status(std::string_view queue) override;
   Result<void> clear(std::string_view queue) override;
   Result<void> acknowledge(std::string_view queue, std::string_view id) override;
@@ -147,11 +145,16 @@ class SqliteQueueStore final : public QueueStore {
   std::invoke_result_t<Operation, Connection&> transact(Operation operation);
   // Like check_exists(), inside a transaction.
   static Result<void> require(Connection& connection, std::string_view queue);
+  // Makes the messages of ended consumers pending again. Does nothing within kRecoveryIntervalMs of its last run.
+  Result<void> recover();
+  int64_t recovery_cutoff_secs() const { return Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs; }
   // Redelivers, under a new ID, the oldest message whose visibility timeout has expired.
-  Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs);
+  Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs,
+                                                   int64_t consumer);
 
   const QueueConfig config_;
-  InUseLock in_use_lock_;
+  ConsumerLocks consumers_;
+  std::atomic<int64_t> next_recovery_ns_{0};  // monotonic
   sql::Pool pool_;  // `embedded`: SQLite runs in this process, so the pool closes its connections before fork()
 };
 
@@ -203,6 +206,7 @@ Result<void> add_missing_columns(Connection& connection) {
       {" message_id ", "ALTER TABLE queue_messages ADD COLUMN message_id TEXT NOT NULL DEFAULT ''"},
       {" status ", "ALTER TABLE queue_messages ADD COLUMN status TEXT NOT NULL DEFAULT 'pending'"},
       {" processing_started_at ", "ALTER TABLE queue_messages ADD COLUMN processing_started_at INTEGER"},
+      {" consumer ", "ALTER TABLE queue_messages ADD COLUMN consumer INTEGER"},
   };
   for (const auto& [name, statement] : kAdded) {
     if (existing.find(name) != std::string::npos) continue;
@@ -215,7 +219,8 @@ Result<void> add_missing_columns(Connection& connection) {
       Deadline::never());
 }
 
-Result<void> SqliteQueueStore::prepare(bool recover) {
+Result<void> SqliteQueueStore::prepare() {
+  if (const auto id = consumers_.own_id(); !id) return drop_value(id);
   const Result<void> in_wal_mode = with_connection(/*for_writing=*/true, [](Connection& connection) -> Result<void> {
     const auto pages = run(connection, "PRAGMA page_count", {});
     if (!pages) return std::unexpected(pages.error());
@@ -226,17 +231,41 @@ Result<void> SqliteQueueStore::prepare(bool recover) {
     return connection.script(pragmas, Deadline::never());
   });
   if (!in_wal_mode) return in_wal_mode;
-  return transact([&](Connection& connection) -> Result<void> {
+  const Result<void> migrated = transact([&](Connection& connection) -> Result<void> {
     if (auto done = connection.script(kSchema, Deadline::never()); !done) return done;
     if (auto done = add_missing_columns(connection); !done) return done;
     if (auto done = connection.script(kIndexes, Deadline::never()); !done) return done;
-    if (!recover) return {};
-    const int64_t cutoff_secs = Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs;
-    return drop_value(run(connection,
-                          "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
-                          "WHERE status = 'processing' AND coalesce(processing_started_at, 0) <= ?",
-                          {cutoff_secs}));
+    return drop_value(
+        run(connection,
+            "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
+            "WHERE status = 'processing' AND consumer IS NULL AND coalesce(processing_started_at, 0) <= ?",
+            {recovery_cutoff_secs()}));
   });
+  return migrated ? recover() : migrated;
+}
+
+Result<void> SqliteQueueStore::recover() {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  if (now_ns < next_recovery_ns_) return {};
+  next_recovery_ns_ = now_ns + kRecoveryIntervalMs * kNsPerMs;
+  if (const auto id = consumers_.own_id(); !id) return drop_value(id);
+  const int64_t cutoff_secs = recovery_cutoff_secs();
+  const auto consumers = query(
+      "SELECT DISTINCT consumer FROM queue_messages "
+      "WHERE status = 'processing' AND consumer > 0 AND processing_started_at <= ?",
+      {cutoff_secs});
+  if (!consumers) return std::unexpected(consumers.error());
+  for (const sql::Row& row : consumers->rows) {
+    if (!consumers_.has_ended(row.front().number)) continue;
+    const auto recovered = transact([&](Connection& connection) {
+      return run(connection,
+                 "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL, consumer = NULL "
+                 "WHERE status = 'processing' AND consumer = ? AND processing_started_at <= ?",
+                 {row.front().number, cutoff_secs});
+    });
+    if (!recovered) return std::unexpected(recovered.error());
+  }
+  return {};
 }
 
 Result<void> SqliteQueueStore::require(Connection& connection, std::string_view queue) {
@@ -301,7 +330,7 @@ Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& 
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& connection, std::string_view queue,
-                                                                   int64_t now_secs) {
+                                                                   int64_t now_secs, int64_t consumer) {
   if (config_.visibility_timeout_secs == 0) return std::nullopt;
   while (true) {
     // Times are truncated to seconds, so "<=" would redeliver a message up to a second early.
@@ -324,27 +353,30 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
     message->id = random_uuid();
     const std::string text = message_text(*message);
     const auto taken =
-        run(connection, "UPDATE queue_messages SET message_id = ?, data = ?, processing_started_at = ? WHERE id = ?",
-            {std::string_view(message->id), std::string_view(text), now_secs, row});
+        run(connection,
+            "UPDATE queue_messages SET message_id = ?, data = ?, processing_started_at = ?, consumer = ? WHERE id = ?",
+            {std::string_view(message->id), std::string_view(text), now_secs, consumer, row});
     if (!taken) return std::unexpected(taken.error());
     return std::move(*message);
   }
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queue) {
-  // A child of fork() takes its own lock before its first message.
-  if (auto locked = in_use_lock_.lock_shared(); !locked) return std::unexpected(std::move(locked.error()));
+  const Result<int64_t> consumer = consumers_.own_id();
+  if (!consumer) return std::unexpected(consumer.error());
+  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
   const auto text = transact([&](Connection& connection) -> Result<std::optional<std::string>> {
     if (auto found = require(connection, queue); !found) return std::unexpected(std::move(found.error()));
     const int64_t now_secs = Clock::system().wall_ns() / kNsPerSec;
-    auto overdue = take_overdue(connection, queue, now_secs);
+    auto overdue = take_overdue(connection, queue, now_secs, *consumer);
     if (!overdue) return std::unexpected(std::move(overdue.error()));
     if (*overdue) return message_text(**overdue);
-    auto taken = run(connection,
-                     "UPDATE queue_messages SET status = 'processing', processing_started_at = ? WHERE id = "
-                     "(SELECT id FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1) "
-                     "RETURNING data",
-                     {now_secs, queue});
+    auto taken =
+        run(connection,
+            "UPDATE queue_messages SET status = 'processing', processing_started_at = ?, consumer = ? WHERE id = "
+            "(SELECT id FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1) "
+            "RETURNING data",
+            {now_secs, *consumer, queue});
     if (!taken) return std::unexpected(std::move(taken.error()));
     if (taken->rows.empty()) return std::nullopt;
     return std::move(taken->rows.front().front().text);
@@ -359,6 +391,7 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queu
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::peek(std::string_view queue) {
   if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
   const auto first =
       query("SELECT data FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1", {queue});
   if (!first) return std::unexpected(first.error());
@@ -368,14 +401,21 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::peek(std::string_view queu
   return std::move(*message);
 }
 
-Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view queue) {
+Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
   if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
-  const auto rows = query("SELECT data FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue});
-  if (!rows) return std::unexpected(rows.error());
+  // The stored text is four times as large as a message, so the rows are read one by one.
+  const auto ids = query("SELECT id FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue});
+  if (!ids) return std::unexpected(ids.error());
   std::vector<QueueMessage> all;
-  for (const sql::Row& row : rows->rows) {
-    auto message = parse_message(row.front().text);
+  uint64_t bytes = 0;
+  for (const sql::Row& id : ids->rows) {
+    const auto text = query("SELECT data FROM queue_messages WHERE id = ?", {id.front().number});
+    if (!text) return std::unexpected(text.error());
+    if (text->rows.empty()) continue;  // acknowledged meanwhile
+    auto message = parse_message(text->rows.front().front().text);
     if (!message) return std::unexpected(std::move(message.error()));
+    bytes += message->size_bytes();
+    if (bytes > max_bytes) return queue_too_large(max_bytes);
     all.push_back(std::move(*message));
   }
   return all;
@@ -383,6 +423,7 @@ Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view qu
 
 Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
   if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
   const auto rows = query("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue});
   if (!rows) return std::unexpected(rows.error());
   QueueStatus status;
@@ -402,9 +443,11 @@ Result<void> SqliteQueueStore::clear(std::string_view queue) {
 Result<void> SqliteQueueStore::acknowledge(std::string_view queue, std::string_view id) {
   return transact([&](Connection& connection) -> Result<void> {
     if (auto found = require(connection, queue); !found) return found;
-    return drop_value(
-        run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ? AND status = 'processing'",
-            {queue, id}));
+    const auto deleted =
+        run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ?", {queue, id});
+    if (!deleted) return std::unexpected(deleted.error());
+    if (deleted->changed == 0) return unknown_message_id();
+    return {};
   });
 }
 
@@ -414,10 +457,7 @@ Result<std::unique_ptr<QueueStore>> open_sqlite_queue_store(const QueueConfig& c
   QueueConfig absolute = config;
   absolute.db_path = sql::absolute_sqlite_path(config.db_path);
   auto store = std::make_unique<SqliteQueueStore>(absolute);
-  const Result<bool> only_user = store->in_use_lock().try_lock_exclusive();
-  if (!only_user) return std::unexpected(only_user.error());
-  if (auto prepared = store->prepare(*only_user); !prepared) return std::unexpected(std::move(prepared.error()));
-  if (auto locked = store->in_use_lock().lock_shared(); !locked) return std::unexpected(std::move(locked.error()));
+  if (auto prepared = store->prepare(); !prepared) return std::unexpected(std::move(prepared.error()));
   return std::unique_ptr<QueueStore>(std::move(store));
 }
 

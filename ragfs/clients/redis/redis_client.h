@@ -42,8 +42,6 @@ class CommandRunner {
  public:
   virtual ~CommandRunner() = default;
   virtual Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) = 0;
-  virtual std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat,
-                                                   Deadline deadline) = 0;
   virtual Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
                                 std::span<const std::string> arguments, Repeat repeat, Deadline deadline) = 0;
 };
@@ -58,7 +56,7 @@ class RedisClient final : public CommandRunner {
   // converted by error_of_reply().
   Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) override;
   // Pipelines the commands and returns one result for each, in order.
-  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline) override;
+  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline);
   // Runs a script with EVALSHA, or with EVAL if the server has not cached it. `keys` must not be empty. Errors: as for
   // call().
   Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
