@@ -12,6 +12,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/encryption/gated_file_system.h"
+#include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
@@ -233,9 +234,9 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
     const Result<Bytes> stored = inner_->read(uncached, path, 0, 0);
     if (!stored) return std::unexpected(stored.error());
-    const Result<Bytes> content = unseal(ctx, path, *stored);
+    Result<Bytes> content = unseal(ctx, path, *stored);
     if (!content) return std::unexpected(content.error());
-    const Result<std::optional<std::string>> next = transform(content->view());
+    const Result<std::optional<std::string>> next = transform(std::exchange(*content, {}).view());  // frees it early
     if (!next) return std::unexpected(next.error());
     if (!*next) return false;
     const Result<std::string> sealed = seal(ctx, path, **next);
@@ -285,7 +286,7 @@ Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint6
   const Result<Bytes> stored = inner_->read(ctx, path, 0, 0);
   if (!stored) return stored;
   Result<Bytes> content = unseal(ctx, path, *stored);
-  if (content && (offset != 0 || size != 0)) content = std::move(*content).slice(offset, size == 0 ? SIZE_MAX : size);
+  if (content && (offset != 0 || size != 0)) content = byte_range(*std::move(content), offset, size);
   return content;
 }
 

@@ -21,6 +21,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/secret_file.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/build_config.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/locks/path_locks.h"
@@ -49,17 +50,24 @@ Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
   return LocalFileSystem::open(config);
 }
 
+// Lowers the default capacity of a backend in memory, so that clients fill it before they get the process killed.
+uint64_t within_memory_limit(uint64_t capacity_bytes) { return std::min(capacity_bytes, memory_limit_bytes() / 4); }
+
 Result<std::shared_ptr<FileSystem>> open_memfs(const MountConfig& mount) {
   MemConfig config;
-  config.capacity_bytes = mount.capacity_bytes;
+  const bool is_default = mount.capacity_bytes == MountConfig().capacity_bytes;
+  config.capacity_bytes = is_default ? within_memory_limit(mount.capacity_bytes) : mount.capacity_bytes;
   config.max_entries = static_cast<uint64_t>(mount.max_entries);
   return MemFileSystem::open(config);
 }
 
-Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) { return KvFileSystem::open({}); }
+Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) {
+  return KvFileSystem::open({.capacity_bytes = within_memory_limit(KvConfig().capacity_bytes)});
+}
 
 Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
   QueueConfig config;
+  config.capacity_bytes = within_memory_limit(config.capacity_bytes);
   config.db_path = mount.queue.db_path;
   config.recover_stale_secs = mount.queue.recover_stale_sec;
   config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
@@ -140,7 +148,8 @@ Result<Secret> read_secret(std::string_view field, const std::string& env, const
   if (!env.empty()) {
     const char* value = std::getenv(env.c_str());
     if (value != nullptr && *value != '\0') return Secret(value);
-    return fail(ErrorCode::config, fmt::format("{}_env: the environment variable {} is not set or empty", field, env));
+    return fail(ErrorCode::config,
+                fmt::format("{}_env: the environment variable {} is not set or empty", field, shown_variable(env)));
   }
   if (file.empty()) return Secret();
   Result<Secret> secret = Secret::from_file(file);

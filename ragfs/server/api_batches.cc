@@ -1,6 +1,7 @@
 // Routes that handle many paths in one request: /read_many, /stat_many, /abstracts and /context.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/fs/agent_context.h"
@@ -80,23 +81,47 @@ std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Ca
   return errors;
 }
 
+// The size of a control file is unknown until it is read, and a dequeued message must be returned. Such files are
+// therefore read one by one, until `total_bytes` reaches the limit.
+Result<Bytes> read_control_in_batch(Services& services, const Call& call, PathView path, uint64_t& total_bytes) {
+  if (total_bytes >= kMaxFileBytes) {
+    return fail(ErrorCode::too_large,
+                fmt::format("{}: exceeds the size limit of read_many; use GET /files", path.text()));
+  }
+  Context context = call.context;
+  context.max_queue_listing_bytes = kMaxFileBytes;
+  Result<Bytes> content = services.fs().read(context, path, 0, 0);
+  if (content) total_bytes += content->size();
+  if (!content && content.error().code == ErrorCode::too_large) total_bytes = kMaxFileBytes;
+  return content;
+}
+
 HttpResponse read_many(Services& services, Call& call) {
   const auto paths = parse_paths(call);
   if (!paths) return error_reply(paths.error());
   const std::vector<PathView> views(paths->begin(), paths->end());
   const std::vector<std::optional<Error>> errors = check_batch_sizes(services, call, views);
   std::vector<PathView> wanted;
+  std::vector<bool> is_control(views.size());
   for (size_t i = 0; i < views.size(); ++i) {
-    if (!errors[i]) wanted.push_back(views[i]);
+    is_control[i] = services.instance.is_control(views[i]);
+    if (!errors[i] && !is_control[i]) wanted.push_back(views[i]);
   }
+  Result<MemoryBudget::Reservation> memory;
+  if (std::ranges::count(is_control, true) > 0)
+    memory = services.queue_memory.reserve(UINT64_MAX, call.context.deadline);
+  if (!memory) return error_reply(memory.error());
   const auto contents = services.fs().read_many(call.context, wanted);
   Json files = Json::array();
   size_t next = 0;
+  uint64_t control_bytes = 0;
   for (size_t i = 0; i < views.size(); ++i) {
     Json entry = json_with_name("path", views[i].text());
     if (errors[i]) {
       add_error(services, call, entry, *errors[i]);
-    } else if (const Result<Bytes>& content = contents[next++]; content) {
+    } else if (const Result<Bytes> content =
+                   is_control[i] ? read_control_in_batch(services, call, views[i], control_bytes) : contents[next++];
+               content) {
       add_name(entry, "data", content->view());  // also adds "data_b64" if the content is not UTF-8
     } else {
       add_error(services, call, entry, content.error());

@@ -16,6 +16,7 @@
 #include "ragfs/server/file_source.h"
 #include "ragfs/server/file_writes.h"
 #include "ragfs/server/list_reply.h"
+#include "ragfs/server/request_memory.h"
 #include "ragfs/server/request_rules.h"
 
 namespace ragfs::server {
@@ -133,24 +134,25 @@ HttpResponse read_control_file(Services& services, Call& call, const ReadRequest
     response.source = std::make_unique<FileSource>(services, call.context, request.path, 0, std::nullopt);
     return response;
   }
-  auto data = services.fs().read(call.context, request.path, 0, 0);
+  auto data = read_reserved(services, call.context, request.path, 0, 0);
   if (!data) return error_reply(data.error());
   response.body = *std::move(data);
   return response;
 }
 
-// Adds a small part of a large file to `response`. Such reads must work while the file grows, as a log does.
+// Adds a part of a large file to `response`. Such reads must work while the file grows, as a log does.
 // If the file has changed since `file` was tagged, the bytes may belong to either version and are sent without an ETag.
-// The read fails instead if the request has a condition on the ETag, or if fewer bytes were read than expected.
+// The read fails instead if the request has a condition on the ETag, or if the part is large or shorter than expected.
 HttpResponse read_part(Services& services, const Call& call, const ReadRequest& request, const TaggedFile& file,
                        HttpResponse response) {
   if (request.span.size == 0) return response;
-  auto data = services.fs().read(call.context, request.path, request.span.offset, *request.span.size);
+  auto data = read_reserved(services, call.context, request.path, request.span.offset, *request.span.size);
   if (!data) return error_reply(data.error());
   const auto etag = version_etag(services.fs(), call.context, request.path);
   if (!etag) return error_reply(etag.error());
   if (*etag != file.etag) {
-    if (!request.conditions.empty() || request.if_range != nullptr || data->size() != *request.span.size) {
+    if (!request.conditions.empty() || request.if_range != nullptr || data->size() != *request.span.size ||
+        data->size() > kMaxHashedBytes) {
       return error_reply({ErrorCode::would_block, request.path.text() + ": changed while it was read; try again"});
     }
     std::erase_if(response.headers, [](const auto& header) { return header.first == "ETag"; });
@@ -175,7 +177,10 @@ HttpResponse read_file(Services& services, Call& call) {
     response.body = std::move(*file->content).slice(span.offset, *span.size);
     return response;
   }
-  if (!request->stream && *span.size <= kMaxHashedBytes)
+  // A stream would keep a decrypted file in memory without counting it. A body counts towards max_buffered_bytes.
+  const bool is_decrypted =
+      !file->content && call.request.method != "HEAD" && services.instance.reads_whole(request->path);
+  if (is_decrypted || (!request->stream && *span.size <= kMaxHashedBytes))
     return read_part(services, call, *request, *file, std::move(response));
   auto source = std::make_unique<FileSource>(services, call.context, request->path, span.offset, span.size);
   source->pin(*std::move(file));  // the stream fails unless the file still has this ETag
@@ -342,6 +347,8 @@ HttpResponse truncate(Services& services, Call& call) {
   if (!*size) return error_reply({ErrorCode::invalid_argument, "size is missing"});
   const auto lock = services.handles.lock_file(real_path(services, call.context, *path), call.context.deadline);
   if (!lock) return error_reply(lock.error());
+  const auto memory = reserve_for_change(services, call.context, *path, static_cast<uint64_t>(**size), 0);
+  if (!memory) return error_reply(memory.error());
   const auto done = services.fs().truncate(call.context, *path, static_cast<uint64_t>(**size));
   return done ? message_reply("truncated") : error_reply(done.error());
 }

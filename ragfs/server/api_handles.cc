@@ -9,6 +9,7 @@
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
 #include "ragfs/server/file_writes.h"
+#include "ragfs/server/request_memory.h"
 
 namespace ragfs::server {
 namespace {
@@ -51,7 +52,8 @@ Result<uint32_t> open_mode(const Call& call) {
 }
 
 // Creates or truncates the file as the flags require. The caller holds HandleTable::lock_file().
-Result<void> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
+Result<void> open_file(Services& services, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
+  FileSystem& fs = services.fs();
   auto info = fs.stat(context, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
   if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
@@ -73,6 +75,8 @@ Result<void> open_file(FileSystem& fs, const Context& context, const Path& path,
       }
     }
   } else if ((flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0) {
+    const auto memory = reserve_for_change(services, context, path, 0, 0);
+    if (!memory) return std::unexpected(memory.error());
     if (const auto truncated = fs.truncate(context, path, 0); !truncated) return std::unexpected(truncated.error());
   }
   return {};
@@ -114,7 +118,7 @@ HttpResponse open_handle(Services& services, Call& call) {
   const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags,
                                          lease->value_or(kDefaultLeaseSeconds));
   if (!info) return error_reply(info.error());
-  if (const auto opened = open_file(services.fs(), call.context, *path, open_flags, *mode); !opened) {
+  if (const auto opened = open_file(services, call.context, *path, open_flags, *mode); !opened) {
     (void)services.handles.close(call.caller.id, info->id);
     return error_reply(opened.error());
   }
@@ -130,6 +134,11 @@ Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
 
 std::unexpected<Error> not_opened_for(std::string_view access) {
   return fail_client_safe(ErrorCode::permission_denied, fmt::format("the handle was not opened for {}", access));
+}
+
+// False if a FileSource would keep the whole file in memory. Unlike a body, it is not limited by max_buffered_bytes.
+bool can_stream(Services& services, PathView path) {
+  return !services.instance.reads_whole(path) && !services.instance.is_control(path);
 }
 
 HttpResponse read_handle(Services& services, Call& call) {
@@ -150,11 +159,11 @@ HttpResponse read_handle(Services& services, Call& call) {
     // becomes kMaxReadBytes, and the plain read below returns as many bytes as the file has.
     length = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, length);
   }
-  if (length > kMaxReadBytes) {
+  if (length > kMaxReadBytes && can_stream(services, use->info.path)) {
     response.source = std::make_unique<FileSource>(services, call.context, use->info.path, from, length);
     response.source_size = length;
   } else if (length > 0) {
-    auto data = services.fs().read(call.context, use->info.path, from, length);
+    auto data = read_reserved(services, call.context, use->info.path, from, length);
     if (!data) return error_reply(data.error());
     response.body = std::move(*data);
   }
@@ -178,6 +187,9 @@ HttpResponse write_handle(Services& services, Call& call) {
     const auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
     if (!allowed) return error_reply(allowed.error());
   }
+  const auto memory = reserve_for_change(services, call.context, use->info.path,
+                                         append ? std::nullopt : std::optional(write_offset), call.request.body.size());
+  if (!memory) return error_reply(memory.error());
   const auto written = services.fs().write(call.context, use->info.path, call.request.body, append ? 0 : write_offset,
                                            append ? WriteFlag::append : WriteFlag::none);
   if (!written) return error_reply(written.error());
@@ -227,6 +239,13 @@ HttpResponse stream_handle(Services& services, Call& call) {
   if (!use) return error_reply(use.error());
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
   HttpResponse response = bytes_reply();
+  if (!can_stream(services, use->info.path)) {
+    call.context.allow_destructive_reads = false;
+    auto data = read_reserved(services, call.context, use->info.path, use->info.position, 0);
+    if (!data) return error_reply(data.error());
+    response.body = *std::move(data);
+    return response;
+  }
   response.source =
       std::make_unique<FileSource>(services, call.context, use->info.path, use->info.position, std::nullopt);
   return response;
@@ -241,6 +260,8 @@ HttpResponse truncate_handle(Services& services, Call& call) {
   const auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
+  const auto memory = reserve_for_change(services, call.context, use->info.path, static_cast<uint64_t>(**size), 0);
+  if (!memory) return error_reply(memory.error());
   const auto done = services.fs().truncate(call.context, use->info.path, static_cast<uint64_t>(**size));
   return done ? message_reply("truncated") : error_reply(done.error());
 }

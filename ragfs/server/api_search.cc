@@ -13,6 +13,7 @@
 #include "ragfs/server/file_source.h"
 #include "ragfs/server/grep_source.h"
 #include "ragfs/server/list_reply.h"
+#include "ragfs/server/request_memory.h"
 
 namespace ragfs::server {
 namespace {
@@ -230,6 +231,8 @@ HttpResponse digest(Services& services, Call& call) {
   const auto info = services.fs().stat(call.context, *path);
   if (!info) return error_reply(info.error());
   if (info->is_dir()) return error_reply({ErrorCode::is_a_directory, path->text()});
+  const auto memory = reserve_for_read(services, call.context, *path);
+  if (!memory) return error_reply(memory.error());
   FileSource source(services, call.context, *path, 0, std::nullopt);
   const auto hasher = std::make_unique<Digest>(*algorithm == "md5");
   if (!hasher->available()) return error_reply({ErrorCode::not_supported, "OpenSSL does not provide md5; use xxh3"});

@@ -251,7 +251,8 @@ void Connection::replace_body_charge(HttpResponse& response) {
   if (services_.connections.set_body_bytes(*entry_, bytes)) return;
   services_.connections.set_body_bytes(*entry_, 0);
   add(services_.counters.overloaded);
-  response = out_of_body_memory();
+  // The request has run, and may have dequeued a message.
+  response = error_reply({ErrorCode::would_block, "too many message bodies in memory; the response was dropped"});
 }
 
 Connection::Awaitable<bool> Connection::read_body(Admission& admission) {

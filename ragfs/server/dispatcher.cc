@@ -120,6 +120,10 @@ std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& request)
                          (name == "sec-fetch-site" && value != "same-origin" && value != "none") ||
                          (name == "referer" && !is_own(value.substr(0, value.find('/', scheme.size() + 3))));
     if (foreign) return forbid("a server without tokens rejects cross-origin requests");
+    // A browser presents the prefetch that a foreign page requests as if the user had typed the URL.
+    if (name == "sec-purpose" || name == "purpose" || name == "x-purpose" || name == "x-moz") {
+      return forbid("a server without tokens rejects a browser's prefetch");
+    }
   }
   return std::nullopt;
 }
@@ -214,7 +218,11 @@ Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) con
   call.context.account = admission.caller.account;
   call.context.root = admission.caller.root;
   // Reading a queuefs file can dequeue a message. HEAD discards the body, so that message would be lost.
-  call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
+  // Sec-Fetch-Site is "none" for a URL that the user has opened, even after a foreign server has redirected it here.
+  const std::string* site = has_tokens_ ? nullptr : request.header("sec-fetch-site");
+  call.context.allow_destructive_reads =
+      admission.caller.scopes.write && request.method != "HEAD" && (site == nullptr || *site != "none");
+  call.context.max_queue_listing_bytes = services_.config.max_buffered_bytes / 4;
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.live.request_timeout_ms));
   call.context.cancelled = admission.cancelled;
   return call;

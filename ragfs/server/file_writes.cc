@@ -5,6 +5,7 @@
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/server/arguments.h"
+#include "ragfs/server/request_memory.h"
 
 namespace ragfs::server {
 namespace {
@@ -57,13 +58,17 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
 
 // Returns the backend's current metadata and ETag of a path, or nothing if it does not exist. The content is included
 // for a file of up to kMaxHashedBytes. A compare-and-swap needs the old content, so `for_swap` raises that limit to the
-// maximum size of a request body.
-Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap) {
+// maximum size of a request body. `memory` then receives the reservation for the swap.
+Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap,
+                                               MemoryBudget::Reservation& memory) {
   Context uncached = ctx;
   uncached.bypass_cache = true;
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
   if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
+    auto reserved = reserve_for_rewrite(services, ctx, path, file->info.size);
+    if (!reserved) return std::unexpected(std::move(reserved.error()));
+    memory = *std::move(reserved);
     // Read the content first and then the tag again. If the file changes in between, the swap fails on the old content.
     auto content = services.fs().read(uncached, path, 0, max_bytes + 1);
     file = content ? read_tagged(services.fs(), uncached, path) : std::unexpected(content.error());
@@ -92,8 +97,14 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   };
   if (request.offset) {
     const auto allowed = check_write_offset(services, call.context, request.path, *request.offset);
-    return allowed ? write(WriteFlag::none) : allowed;
+    if (!allowed) return allowed;
   }
+  Result<MemoryBudget::Reservation> memory;
+  if (request.in_place() || services.instance.is_control(request.path)) {
+    memory = reserve_for_change(services, call.context, request.path, request.offset, call.request.body.size());
+    if (!memory) return std::unexpected(memory.error());
+  }
+  if (request.offset) return write(WriteFlag::none);
   if (!request.append) return write(WriteFlag::create);
   // WriteFlag::append needs an existing file. Create a missing one; if another writer creates it first, append again.
   Result<void> done = write(WriteFlag::append);
@@ -125,7 +136,8 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
   const bool may_swap = !request.in_place() && !call.request.spool;
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {
     if (auto begun = begin_attempt(call, request.path, attempt); !begun) return std::unexpected(begun.error());
-    const auto current = read_current(services, call.context, request.path, may_swap);
+    MemoryBudget::Reservation memory;
+    const auto current = read_current(services, call.context, request.path, may_swap, memory);
     if (!current) return std::unexpected(current.error());
     const std::optional<TaggedFile>& file = *current;
     if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
@@ -152,7 +164,8 @@ Result<bool> check_and_remove(Services& services, const Call& call, const Path& 
   for (int attempt = 0; !conditions.empty(); ++attempt) {
     if (services.instance.is_control(path)) return unsupported_on_control_file(path);
     if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
-    const auto current = read_current(services, call.context, path, /*for_swap=*/true);
+    MemoryBudget::Reservation memory;
+    const auto current = read_current(services, call.context, path, /*for_swap=*/true, memory);
     if (!current) return std::unexpected(current.error());
     if (!*current) return fail(ErrorCode::not_found, path.text());
     const TaggedFile& file = **current;

@@ -13,6 +13,7 @@
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
 #include "ragfs/server/http_counters.h"
+#include "ragfs/server/memory_budget.h"
 #include "ragfs/server/spool_budget.h"
 #include "ragfs/server/worker_pool.h"
 
@@ -59,6 +60,9 @@ struct Services {
   std::unique_ptr<ControlSocket> control;  // set before the first request; may be null
   ConnectionTable connections{config, counters.buffered_bytes};
   SpoolBudget spools{config.max_spooled_bytes};
+  // Separate, so that a queue's server that hangs does not delay files.
+  MemoryBudget file_memory{config.max_buffered_bytes};
+  MemoryBudget queue_memory{config.max_buffered_bytes};
   HandleTable handles;
   WorkerPool pool;
   std::atomic<bool> draining{false};       // the server is shutting down and rejects new requests

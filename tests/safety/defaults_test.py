@@ -41,10 +41,14 @@ def test_cross_origin_requests_are_rejected(arguments):
                    f"https://127.0.0.1:{server.port}", f"http://localhost:{server.port}",
                    f"http://127.0.0.2:{server.port}")
         for headers in (*({"Origin": origin} for origin in origins), {"Sec-Fetch-Site": "same-site"},
-                        {"Sec-Fetch-Site": "cross-site"}, {"Referer": "http://127.0.0.1:1/page"}):
+                        {"Sec-Fetch-Site": "cross-site"}, {"Referer": "http://127.0.0.1:1/page"},
+                        {"Sec-Fetch-Site": "none", "Sec-Purpose": "prefetch"}, {"Sec-Purpose": "prefetch;prerender"},
+                        {"Purpose": "prefetch"}, {"X-Moz": "prefetch"}):
             assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 403, headers
             assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=headers)[0] == 403, headers
         assert not (server.data / "a").exists()
+        redirected = {"Sec-Fetch-Site": "none"}  # by a foreign server whose URL the user has opened
+        assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=redirected)[0] == 403
         assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
         for headers in ({"Origin": own_origin, "Sec-Fetch-Site": "same-origin", "Referer": f"{own_origin}/page"},
                         {"Sec-Fetch-Site": "none"}, {"Host": "localhost:9", "Origin": "http://localhost:9"}):

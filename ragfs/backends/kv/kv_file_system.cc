@@ -8,6 +8,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/byte_range.h"
 
 namespace ragfs {
 namespace {
@@ -109,7 +110,7 @@ FlaggedResult<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView pa
 Result<Bytes> KvFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   auto file = read_file(ctx, path);
   if (!file) return std::unexpected(std::move(file.error()));
-  return std::move(file->data).slice(offset, size == 0 ? SIZE_MAX : size);
+  return byte_range(std::move(file->data), offset, size);
 }
 
 Result<FileContent> KvFileSystem::read_file(const Context& /*ctx*/, PathView path) {
@@ -235,6 +236,11 @@ FlaggedResult<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, 
   for (auto it = first_below(from); it != values_.end() && it->first.starts_with(prefix); ++it) {
     names.push_back(it->first);
   }
+  const size_t growth_bytes = to.text().size() - std::min(to.text().size(), from.text().size());
+  if (std::ranges::any_of(names, [&](const std::string& name) { return name.size() + growth_bytes > kMaxPathBytes; })) {
+    return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
+  }
+  if (used_bytes_ + growth_bytes * names.size() > config_.capacity_bytes) return fail_at(ErrorCode::full, to);
   for (const std::string& name : names) {
     auto node = values_.extract(name);
     node.key() = std::string(to.text()) + name.substr(from.text().size());

@@ -5,6 +5,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
+#include "ragfs/fs/byte_range.h"
 
 namespace ragfs {
 namespace {
@@ -229,7 +230,7 @@ Result<Bytes> MemFileSystem::read(const Context& /*ctx*/, PathView path, uint64_
   const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
-  return (*node)->content.read(offset, size);
+  return byte_range((*node)->content.read(0, 0), offset, size);
 }
 
 Result<FileContent> MemFileSystem::read_file(const Context& /*ctx*/, PathView path) {
@@ -384,6 +385,10 @@ FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from,
     }
     auto allowed = check_rename_target(from, to, *source, mem_find(*root_, to));
     if (!allowed) return allowed;
+    if (to.text().size() > from.text().size() &&
+        to.text().size() + mem_usage("", *source).longest_path_bytes > kMaxPathBytes) {
+      return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
+    }
     auto moved = move_node(from, to);
     if (!moved) return std::unexpected(std::move(moved.error()));
     replaced = *std::move(moved);

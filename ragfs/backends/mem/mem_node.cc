@@ -2,6 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <utility>
+#include <vector>
+
 namespace ragfs {
 namespace {
 
@@ -19,6 +23,16 @@ void for_each_component(PathView path, Step step) {
 }
 
 }  // namespace
+
+MemNode::~MemNode() {
+  // merge() moves the nodes of a map and allocates nothing.
+  std::multimap<std::string, std::unique_ptr<MemNode>, std::less<>> remaining;
+  remaining.merge(children);
+  while (!remaining.empty()) {
+    const auto next = remaining.extract(remaining.begin());
+    if (next.mapped() != nullptr) remaining.merge(next.mapped()->children);
+  }
+}
 
 FileInfo MemNode::info(std::string_view name) const {
   return {.name = std::string(name),
@@ -41,10 +55,17 @@ uint64_t mem_node_cost(std::string_view name) { return kNodeBytes + name.size();
 
 MemUsage mem_usage(std::string_view name, const MemNode& node) {
   MemUsage sum{.entries = 1, .bytes = mem_node_cost(name) + node.content.size()};
-  for (const auto& [child_name, child] : node.children) {
-    const MemUsage subtree = mem_usage(child_name, *child);
-    sum.entries += subtree.entries;
-    sum.bytes += subtree.bytes;
+  std::vector<std::pair<const MemNode*, uint64_t>> directories = {{&node, 0}};  // with the lengths of their paths
+  while (!directories.empty()) {
+    const auto [directory, directory_bytes] = directories.back();
+    directories.pop_back();
+    for (const auto& [child_name, child] : directory->children) {
+      const uint64_t path_bytes = directory_bytes + 1 + child_name.size();
+      sum.entries += 1;
+      sum.bytes += mem_node_cost(child_name) + child->content.size();
+      sum.longest_path_bytes = std::max(sum.longest_path_bytes, path_bytes);
+      if (!child->children.empty()) directories.emplace_back(child.get(), path_bytes);
+    }
   }
   return sum;
 }

@@ -24,6 +24,8 @@ struct MemNode {
   MemContent content;
   Children children;  // empty for a file
 
+  ~MemNode();  // does not recurse, so the depth of a tree needs no stack
+
   FileInfo info(std::string_view name) const;
   FileMeta meta() const;
   // Returns nullptr if there is no such child, or if this node is a file.
@@ -35,6 +37,7 @@ uint64_t mem_node_cost(std::string_view name);
 struct MemUsage {
   uint64_t entries = 0;
   uint64_t bytes = 0;
+  uint64_t longest_path_bytes = 0;  // of a descendant, relative to the node and with the leading slash
 };
 // Returns the total usage of `node` and its descendants.
 MemUsage mem_usage(std::string_view name, const MemNode& node);
