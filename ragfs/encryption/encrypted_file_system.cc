@@ -558,6 +558,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
   const auto read_chunk = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (auto chunk = prefetcher ? prefetcher->read(file, offset, size) : std::nullopt) return *std::move(chunk);
     if (offset == 0 || file.text() != decrypted_path) {
+      content = Bytes();  // frees the previous file first
       Result<Bytes> whole = read(ctx, file, 0, 0);
       if (!whole) return whole;
       content = std::move(*whole);

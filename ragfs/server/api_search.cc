@@ -85,8 +85,10 @@ HttpResponse grep(Services& services, Call& call) {
   if (request->stream) response.content_type = "application/x-ndjson";
   // A streaming search needs its own thread, and a slot limits their number. If no slot is free, the same lines are
   // buffered and sent at the end. Slow clients that hold all slots thus cannot block other searches.
-  if (GrepSource::SearchSlot slot =
-          request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
+  // A search of an encrypted mount holds a whole file in memory, so it gets a thread only if no other search has one.
+  const bool may_stream =
+      request->stream && (services.streaming_searches == 0 || !services.instance.reads_whole(request->path));
+  if (GrepSource::SearchSlot slot = may_stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
     // Validate the pattern now: the status cannot be changed after streaming has begun. With a limit of 0 matches,
     // grep() compiles the pattern and reads no file.
     GrepOptions dry_run = request->options;
