@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/server/arguments.h"
@@ -107,21 +108,28 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   if (request.offset) return write(WriteFlag::none);
   if (!request.append) return write(WriteFlag::create);
   // WriteFlag::append needs an existing file. Create a missing one; if another writer creates it first, append again.
-  Result<void> done = write(WriteFlag::append);
-  if (!done && done.error().code == ErrorCode::not_found) done = write(WriteFlag::create_new);
-  if (!done && done.error().code == ErrorCode::already_exists) done = write(WriteFlag::append);
-  return done;
+  for (int attempt = 0; attempt < kMaxSwapAttempts; ++attempt) {
+    Result<void> done = write(WriteFlag::append);
+    if (done || done.error().code != ErrorCode::not_found) return done;
+    done = write(WriteFlag::create_new);
+    if (done || done.error().code != ErrorCode::already_exists) return done;
+  }
+  return write(WriteFlag::append);
 }
 
-// Runs a conditional `change` so that localfs applies it only to the version on which the conditions were checked. This
-// covers the changes that cannot be a compare-and-swap, such as appends and large uploads.
+// Runs a conditional `change` so that the backend applies it only to the version on which the conditions were checked.
+// This covers the changes that cannot be a compare-and-swap, such as appends and large uploads.
 template <typename Change>
 Result<bool> at_one_version(Services& services, Call& call, PathView path, const Change& change) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().type != "localfs") return change();
+  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) return change();
   for (int attempt = 0;; ++attempt) {
     if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
-    const std::string version = services.fs().version(call.context, path).value_or("none");
+    const Result<std::string> found = services.fs().version(call.context, path);
+    if (!found && (found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network)) {
+      return std::unexpected(found.error());
+    }
+    const std::string version = found.value_or("none");
     call.context.expected_version = version;
     Result<bool> changed = change();
     call.context.expected_version = {};
@@ -154,7 +162,13 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     // Retry if the content has changed (false) or another process has locked the file (would_block).
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
-  const auto done = write_unconditionally(services, call, request);
+  // A file that has met the conditions and has been removed since must not be created again.
+  const auto done = request.append && !request.conditions.empty()
+                        ? drop_value(write_body(services, call, request, WriteFlag::append))
+                        : write_unconditionally(services, call, request);
+  if (!done && done.error().code == ErrorCode::not_found && request.append && !call.context.expected_version.empty()) {
+    return fail(ErrorCode::stale_handle, request.path.text());
+  }
   return done ? Result<bool>(true) : std::unexpected(done.error());
 }
 
@@ -170,6 +184,7 @@ Result<bool> check_and_remove(Services& services, const Call& call, const Path& 
     if (!*current) return fail(ErrorCode::not_found, path.text());
     const TaggedFile& file = **current;
     if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
+    recursive = recursive && file.info.is_dir();  // not every backend checks the version in remove_all()
     // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
     if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
     Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());

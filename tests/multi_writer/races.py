@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 FIRST = "first;"
-KINDS = ("append", "append", "rename", "remove", "create", "write_if", "remove_if")
+KINDS = ("append", "append", "rename", "remove", "create", "write_if", "append_if", "remove_if")
 
 
 @dataclass

@@ -16,7 +16,7 @@ from s3_deployed import endpoint, send, use_keys
 from s3_test import minio  # noqa: F401 (a fixture)
 from support import FULL, stress_seed
 
-ROUNDS = 1_000 if FULL else 40
+ROUNDS = 1_000 if FULL else 24
 
 
 class Faults:

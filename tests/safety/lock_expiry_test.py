@@ -1,6 +1,7 @@
 """A mutation changes nothing after its path lock has expired."""
 
 import contextlib
+import fcntl
 import sqlite3
 import threading
 import time
@@ -69,15 +70,27 @@ def test_a_holder_that_is_cut_off_from_s3_sends_nothing_later(minio, redis, stac
     assert len(puts) == 1 and other.content(FILE) == b"old"
 
 
-@pytest.mark.parametrize("is_renewed", [True, False])
-def test_a_transaction_commits_only_while_its_lock_is_renewed(redis, stack, tmp_path, is_renewed):
+@contextlib.contextmanager
+def blocked_writes(plugin: str, folder):
+    if plugin == "localfs":
+        with open(folder / "a/f", "r+b") as file:
+            fcntl.lockf(file, fcntl.LOCK_EX)
+            yield
+    else:
+        with contextlib.closing(sqlite3.connect(folder / "tree.db", isolation_level=None)) as database:
+            database.execute("BEGIN IMMEDIATE")
+            yield
+
+
+@pytest.mark.parametrize("plugin, is_renewed", [("sqlfs", True), ("sqlfs", False), ("localfs", False)])
+def test_a_delayed_write_is_applied_only_while_its_lock_is_renewed(redis, stack, tmp_path, plugin, is_renewed):
     link = stack.enter_context(Link(redis.port))
-    tree = ("sqlfs", {"db_path": str(tmp_path / "tree.db"), "busy_timeout_ms": 60_000})
+    tree = (plugin, {"local_dir": str(tmp_path)} if plugin == "localfs"
+            else {"db_path": str(tmp_path / "tree.db"), "busy_timeout_ms": 60_000})
     holder = stack.enter_context(Node(tree, options=lock_options(link.port)))
     other = stack.enter_context(Node(tree, options=lock_options(redis.port)))
     holder.call("write", FILE, b"old")
-    with contextlib.closing(sqlite3.connect(tmp_path / "tree.db", isolation_level=None)) as database:
-        database.execute("BEGIN IMMEDIATE")
+    with blocked_writes(plugin, tmp_path):
         writing = start_write(stack, holder)
         assert wait_until(lambda: other.call("pathlock_is_locked", {}, FILE) or writing.done())
         time.sleep(EXPIRE_S + 0.5 if is_renewed else 0.5)

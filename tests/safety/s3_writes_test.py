@@ -217,6 +217,18 @@ def test_appends_on_a_store_that_ignores_their_condition(store, method, old):
     assert store.files()["f"].removeprefix(old) == "ab"
 
 
+def test_conditions_on_appends_and_large_files_hold_across_servers(store):
+    a, b = store.serve(server="max_request_body_bytes: 1048576"), store.serve()
+    for method, part, write, text in (("PUT", "/f?", a.append, "+"), ("POST", "/f?uploadId", a.write, LARGE)):
+        assert a.write("f", "old") == "ok"
+        with store.holding(method, part, write, "f", text, a.etag("f")) as writing:
+            assert b.write("f", "new") == "ok"
+        assert writing.result()[:3] == "412" and store.files() == {"f": "new"}
+    assert a.write("f", LARGE, a.etag("f")) == "ok"
+    assert overlap(store, "PUT", "/f?", (b.write, "f", "new"), (a.remove, "f", a.etag("f"))) == ["ok", "412"]
+    assert a.write("f", LARGE) == a.remove("f", a.etag("f")) == "ok" and store.files() == {}
+
+
 def test_a_slow_move_keeps_its_lock(store):
     a, b = store.serve(), store.serve()
     assert a.write("f", "old") == "ok"

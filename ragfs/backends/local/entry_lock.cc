@@ -8,6 +8,7 @@
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
 namespace {
@@ -121,6 +122,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx
   const Deadline deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
   // Polls, because a blocking fcntl() lock has no timeout. Nothing is held meanwhile, so renames cannot deadlock.
   for (const int64_t began_ns = Clock::system().monotonic_ns();;) {
+    if (auto held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
     const int64_t waited_s = (Clock::system().monotonic_ns() - began_ns) / kNsPerSec;
     const bool is_conditional = !ctx.expected_version.empty();
     const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);

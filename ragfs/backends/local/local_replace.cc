@@ -19,6 +19,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -117,6 +118,7 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
     // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     if (!lock) return std::unexpected(lock.error());
+    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
     if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
     // Clear the set-ID bits, and report the path as aliased if the file has hard links.
     if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
@@ -211,6 +213,8 @@ Result<bool> LocalFileSystem::rename_into_place(const Context& ctx, Staged& stag
   const NamedEntry& entry = staged.target.entry;
   const char* const name = entry.name.c_str();
   TempFile& temp = *staged.temp;
+  // The sync of the temporary file may have outlasted the path lock.
+  if (auto held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
   bool exists = staged.target.exists || !ctx.expected_version.empty();
   int result = staged.exclusive ? temp.rename_to(name, /*exclusive=*/true) : -EEXIST;
   for (int attempt = 0; !staged.exclusive && result == -EEXIST && attempt < kMaxPublishAttempts; ++attempt) {

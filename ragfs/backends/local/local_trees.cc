@@ -17,6 +17,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
 namespace {
@@ -281,6 +282,7 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
+      if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
       const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
       if (result == 0) removed_any = true;
       if (result == 0 || result == -ENOENT) continue;

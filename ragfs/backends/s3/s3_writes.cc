@@ -57,6 +57,39 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
   return text;
 }
 
+std::unexpected<Error> unexpected_version(PathView path) {
+  return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
+}
+
+// Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
+Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
+                                 const ObjectMeta& old) {
+  const Context& ctx = call.ctx;
+  if (!ctx.expected_version.empty() && ctx.expected_version != old.file_meta().version) return unexpected_version(path);
+  if (put.options.may_drop_condition && ctx.intent_lock != nullptr) {
+    const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
+    if (!needs_test) return std::unexpected(needs_test.error());
+    if (*needs_test) {
+      const Bucket::PutResult current = bucket.head(ctx, put.key);
+      if (!current) return current;
+      if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
+    }
+    // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
+    if (ctx.lock_expiry == nullptr) ctx.intent_lock->require();
+  }
+  put.options.only_if_etag = old.etag;
+  put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
+  return std::move(bucket.put_many(call, {std::move(put)}).front());
+}
+
+// Removes `file` if it has Context::expected_version. Errors: also stale_handle.
+Result<void> remove_expected_version(const Bucket& bucket, TrackedCall& call, PathView path, const ObjectMeta& file) {
+  if (call.ctx.expected_version != file.file_meta().version) return unexpected_version(path);
+  if (Result<void> safe = protect_conditional_removal(bucket, call.ctx, file.key); !safe) return safe;
+  const Result<bool> removed = bucket.remove(call, file.key, file.etag);
+  return removed && !*removed ? unexpected_version(path) : drop_value(removed);
+}
+
 }  // namespace
 
 PutOptions S3FileSystem::put_options(PathView path) const {
@@ -90,24 +123,8 @@ Result<void> S3FileSystem::check_absent(const Context& ctx, PathView path, const
 Bucket::PutResult S3FileSystem::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                                  const ObjectMeta& old) const {
   PutOptions options = put_options(path);
-  if (options.may_drop_condition && call.ctx.intent_lock != nullptr) {
-    const std::string& key = old.key;
-    const Result<bool> needs_test = protect_conditional_write(bucket_, call.ctx, key, data.size());
-    if (!needs_test) return std::unexpected(needs_test.error());
-    if (*needs_test) {
-      const Bucket::PutResult current = bucket_.head(call.ctx, key);
-      if (!current) return current;
-      if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
-    }
-    // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
-    if (call.ctx.lock_expiry == nullptr) call.ctx.intent_lock->require();
-  }
-  options.only_if_etag = old.etag;
-  // Keep the IDs of earlier writes (kWriteIdHeader). A writer whose response was lost searches them for its own ID, to
-  // learn whether its write took effect before this one.
-  options.write_ids = old.write_ids;
   options.kept_headers = old.kept_headers.value_or(Pairs());
-  return bucket_.put(call, old.key, data, std::move(options));
+  return replace_object(bucket_, call, path, {old.key, data, std::move(options)}, old);
 }
 
 Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::vector<PathLockRequest>& requests) {
@@ -177,6 +194,13 @@ Result<WriteResult> S3FileSystem::write_whole(TrackedCall& call, PathView path, 
   // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
   if (only_new && put.options.may_drop_condition) {
     if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
+  }
+  if (!only_new && !call.ctx.expected_version.empty()) {
+    const Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
+    if (!replaced) return std::unexpected(replaced.error());
+    if (!*replaced) return unexpected_version(path);
+    return result_of(put.size(), **replaced);
   }
   const Bucket::PutResult written = std::move(bucket_.put_many(call, {put}).front());
   if (!written) {
@@ -335,6 +359,9 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
     const Result<PathState> state = probe(call.ctx, path);
     if (!state) return std::unexpected(state.error());
     if (state->is_absent()) return fail_at(ErrorCode::not_found, path);
+    if (state->is_file() && !ctx.expected_version.empty()) {
+      return remove_expected_version(bucket_, call, path, *state->object);
+    }
     std::vector<ListedObject> keys;
     if (state->is_dir() && state->has_children) {
       if (!state->has_reserved) return fail_at(ErrorCode::directory_not_empty, path);

@@ -24,6 +24,15 @@ Result<SqlEntry> lock_entry(FileTable& table, PathView path) {
   return **found;
 }
 
+// Locks the row of `path` if the call has a Context::expected_version. Errors: stale_handle.
+Result<void> check_expected_version(FileTable& table, const Context& ctx, PathView path) {
+  if (ctx.expected_version.empty()) return {};
+  const auto found = table.find_for_update(path);
+  if (!found) return std::unexpected(found.error());
+  if (*found && ((*found)->is_dir || (*found)->meta().version == ctx.expected_version)) return {};
+  return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
+}
+
 // Like lock_entry(), for files only. Errors: not_found, is_a_directory.
 Result<SqlEntry> lock_file(FileTable& table, PathView path) {
   auto entry = lock_entry(table, path);
@@ -151,7 +160,10 @@ Result<WriteResult> SqlFileSystem::write(const Context& ctx, PathView path, std:
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
   if (auto valid = check_size(data.size()); !valid) return std::unexpected(std::move(valid.error()));
-  return transact(ctx, TreeLock::shared, [&](FileTable& table) { return write_in(table, path, data, offset, flag); });
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<WriteResult> {
+    const Result<void> same = flag == WriteFlag::create_new ? Result<void>() : check_expected_version(table, ctx, path);
+    return same ? write_in(table, path, data, offset, flag) : std::unexpected(same.error());
+  });
 }
 
 template <typename Item, typename Apply>
@@ -208,6 +220,7 @@ FlaggedResult<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathVi
 
 FlaggedResult<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    if (auto same = check_expected_version(table, ctx, path); !same) return std::unexpected(same.error());
     const auto entry = lock_entry(table, path);
     if (!entry) return std::unexpected(entry.error());
     if (entry->is_dir) {
@@ -235,6 +248,7 @@ FlaggedResult<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathVie
                                                      std::string_view replacement) {
   if (auto valid = check_size(replacement.size()); !valid) return std::unexpected(std::move(valid.error()));
   return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
+    if (auto same = check_expected_version(table, ctx, path); !same) return std::unexpected(same.error());
     const auto matching = lock_file_if_equal(table, path, expected);
     if (!matching) return std::unexpected(matching.error());
     if (!*matching) return false;
