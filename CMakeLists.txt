@@ -29,7 +29,7 @@ include(cmake/Targets.cmake)
 # A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
 ragfs_library(base ragfs/base PROFILE hot
               DEPS PkgConfig::FMT PkgConfig::JSON PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
-ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::OPENSSL)
+ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::ICU PkgConfig::OPENSSL)
 ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 

@@ -157,7 +157,7 @@ class CommandLine {
                     "examples:\n  ragfs --root . grep urgent\n  ragfs --root . grep -i -C 2 'cache (hit|miss)' /docs\n"
                     "exit code 1: no line matches",
                     [this] { return run_grep(session_, grep_); });
-    grep->add_option("PATTERN", grep_.pattern, "regular expression (RE2)")->required();
+    grep->add_option("PATTERN", grep_.pattern, "regular expression, as in ripgrep")->required();
     grep->add_option("PATH", grep_.path, "file or directory to search (default: /)");
     grep->add_flag("-i,--ignore-case", grep_.ignore_case, "ignore case");
     grep->add_flag("--hidden", grep_.hidden, "also search hidden files; .abstract.md and .overview.md always are");

@@ -313,7 +313,7 @@ TEST_F(KnownTree, GrepFailsOnReadErrorsAndSkipsRemovedFiles) {
   EXPECT_EQ(grep({.pattern = "needle", .recursive = true}).size(), 10U);
 }
 
-TEST(Grep, JoinsLinesAcrossReadsAndTruncatesLongLines) {
+TEST(Grep, JoinsLinesAcrossReads) {
   FakeFileSystem fs;
   std::string big;
   big.assign(9'000'000, 'x');
@@ -331,7 +331,7 @@ TEST(Grep, JoinsLinesAcrossReadsAndTruncatesLongLines) {
   EXPECT_THAT(lines, ElementsAre(1U, 2U, 3U));
   lines.clear();
   ASSERT_TRUE(fs.grep({}, P("/long"), {.pattern = "needle"}, keep));
-  EXPECT_THAT(lines, ElementsAre(2U));
+  EXPECT_THAT(lines, ElementsAre(1U, 2U));
 }
 
 TEST(Grep, IgnoreFilesFollowGit) {

@@ -15,7 +15,6 @@ namespace ragfs {
 namespace {
 
 constexpr uint64_t kChunkBytes = uint64_t{4} << 20;
-constexpr uint64_t kMaxIgnoreFileBytes = uint64_t{1} << 20;
 constexpr uint64_t kMaxIgnoreBytes = uint64_t{4} << 20;  // total of the ignore files that apply to one directory
 // A path is matched against every ignore rule, so each of its bytes earns as much search budget as this many bytes of
 // file content.
@@ -125,7 +124,7 @@ class FileSelector {
     }
     uint64_t bytes = found.bytes;
     for (const auto& entry : rules_) bytes += entry.second.bytes;
-    if (bytes > kMaxIgnoreBytes) {
+    if (bytes > kMaxIgnoreBytes || found.ignore.is_truncated() || found.gitignore.is_truncated()) {
       return fail(ErrorCode::invalid_operation, std::string(dir.text()) + ": " + std::string(kCostlyIgnoreRules));
     }
     if (!found.ignore.empty() || !found.gitignore.empty()) rules_.emplace(dir.text(), std::move(found));
@@ -137,7 +136,7 @@ class FileSelector {
     const Result<Path> path = Path::join(dir, name);
     if (!path) return Bytes();
     const auto& read = source_.read_unordered ? source_.read_unordered : source_.read;
-    Result<Bytes> text = read(*path, 0, kMaxIgnoreFileBytes);
+    Result<Bytes> text = read(*path, 0, kMaxIgnoreBytes + 1);
     if (!text && (was_removed(text.error()) || text.error().code == ErrorCode::permission_denied)) return Bytes();
     return text;
   }
@@ -196,6 +195,9 @@ class Grep {
     }
     search.finish();
     if (!budget_.ok()) return std::unexpected(budget_.error(path.text(), kCostlyPattern));
+    if (const std::string_view limit = search.exceeded_limit(); !limit.empty()) {
+      return fail(ErrorCode::invalid_operation, std::string(path.text()) + ": " + std::string(limit));
+    }
     matches_left_ -= search.found();
     return matches_left_ > 0 && !search.stopped();
   }

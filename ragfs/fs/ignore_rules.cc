@@ -32,7 +32,7 @@ std::string_view trim(std::string_view line) {
 IgnoreRules IgnoreRules::parse(std::string_view text) {
   IgnoreRules rules;
   if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);  // UTF-8 byte order mark
-  while (!text.empty() && rules.rules_.size() < kMaxRules) {
+  while (!text.empty() && !rules.is_truncated()) {
     const size_t newline = text.find('\n');
     std::string_view line = trim(text.substr(0, newline));
     text = newline == std::string_view::npos ? std::string_view{} : text.substr(newline + 1);

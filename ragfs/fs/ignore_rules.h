@@ -18,7 +18,7 @@ class IgnoreRules {
   static constexpr size_t kMaxRules = 10'000;
 
   IgnoreRules() = default;
-  // Skips invalid patterns, as git does, and all rules after the first kMaxRules.
+  // Skips invalid patterns, as git does. Check is_truncated() before using the result.
   static IgnoreRules parse(std::string_view text);
 
   enum class Verdict : uint8_t { none, ignore, keep };
@@ -26,6 +26,8 @@ class IgnoreRules {
   // Matching is charged to `budget`, if given. Discard the verdict if the budget is then exhausted or has timed out.
   Verdict evaluate(std::string_view rel_path, bool is_dir, SearchBudget* budget = nullptr) const;
   bool empty() const { return rules_.empty(); }
+  // True if parse() stopped because the file has more than kMaxRules rules.
+  bool is_truncated() const { return rules_.size() > kMaxRules; }
 
  private:
   struct Rule {

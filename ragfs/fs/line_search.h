@@ -1,8 +1,8 @@
-// LineSearch: finds the matching lines of one file and their context lines, for grep. LinePattern: a compiled pattern.
+// LineSearch: finds the matching lines of one file and their context lines, for grep.
 //
 // The file is fed in chunks. Memory use depends on the line length, the number of context lines and the chunk size, but
 // not on the size of the file.
-// Thread safety: a LineSearch and a LinePattern each belong to one thread.
+// Thread safety: belongs to one thread.
 #pragma once
 
 #include <cstdint>
@@ -14,51 +14,24 @@
 
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/line_pattern.h"
 #include "ragfs/fs/search_budget.h"
 #include "ragfs/fs/utf8.h"
 
-namespace re2 {
-class RE2;
-}
-
 namespace ragfs {
 
-class InterruptibleRegex;
-
-// Longer lines are truncated before they are searched.
-inline constexpr size_t kMaxLineBytes = size_t{16} << 20;
-inline constexpr uint64_t kMaxContextLines = 1000;
-// Bounds the lines that are buffered as context. Above it, matches are emitted with fewer context lines.
-inline constexpr uint64_t kMaxBufferedLineBytes = uint64_t{64} << 20;
+inline constexpr size_t kMaxLineBytes = size_t{64} << 20;
+// Bounds the context lines and the matches that wait for theirs.
+inline constexpr uint64_t kMaxBufferedLineBytes = uint64_t{128} << 20;
 // Limit for callers that collect all matches in memory, measured with match_bytes().
 inline constexpr uint64_t kMaxCollectedMatchBytes = uint64_t{256} << 20;
 
 // The memory that a match occupies, including its context lines.
 uint64_t match_bytes(const GrepMatch& match);
 
-class LinePattern {
- public:
-  // Errors: invalid_operation `Invalid regex pattern: ...`.
-  static Result<LinePattern> compile(std::string_view pattern, bool case_insensitive);
-  LinePattern(LinePattern&&) noexcept;
-  LinePattern& operator=(LinePattern&&) noexcept;
-  ~LinePattern();
-  // `line` must be valid UTF-8. Returns false if the match was interrupted; `budget` is not ok() then.
-  bool matches(std::string_view line, SearchBudget& budget) const;
-  // Returns a byte string that every matching line contains, or "" if none is known.
-  std::string_view literal() const { return literal_; }
-
- private:
-  LinePattern(std::unique_ptr<re2::RE2> regex, std::string literal);
-  std::unique_ptr<re2::RE2> regex_;
-  std::string literal_;
-  // RE2 cannot be interrupted, so this matches the lines on which RE2 could take too long. Compiled on first use.
-  mutable std::unique_ptr<InterruptibleRegex> interruptible_;
-};
-
 struct LineSearchOptions {
-  uint64_t before_context = 0;  // lines, at most kMaxContextLines
-  uint64_t after_context = 0;   // lines, at most kMaxContextLines
+  uint64_t before_context = 0;  // lines
+  uint64_t after_context = 0;   // lines
   bool skip_binary = false;     // skip a file with a NUL in its first 64 KiB; stop at a later NUL
   bool decode_bom = false;      // decode UTF-16 that has a byte order mark, and drop a UTF-8 mark
 };
@@ -66,7 +39,7 @@ struct LineSearchOptions {
 class LineSearch {
  public:
   // `sink` receives up to `max_matches` matches in line order, with `label` as their file name, and returns false to
-  // stop. The search also ends when `budget` fails, which the caller must check.
+  // stop. The search also ends when `budget` fails or at an exceeded_limit(). The caller must check both.
   // `pattern`, `sink` and `budget` must outlive this object.
   LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t max_matches,
              const GrepSink& sink, SearchBudget& budget);
@@ -80,6 +53,8 @@ class LineSearch {
   uint64_t found() const { return found_; }
   // True if a match was refused: `sink` returned false, or `budget` had failed. Reaching `max_matches` does not count.
   bool stopped() const { return stopped_; }
+  // Describes the limit that ended the search, kMaxLineBytes or kMaxBufferedLineBytes, or is empty.
+  std::string_view exceeded_limit() const { return exceeded_limit_; }
 
  private:
   bool inspect_first_chunk(std::string_view& bytes);
@@ -88,10 +63,11 @@ class LineSearch {
   void skip_lines(std::string_view& text);
   void process_line(std::string_view raw);
   void emit_matches(bool include_incomplete);
+  void stop_at_limit(std::string_view description);
   bool needs_more_lines() const { return !stopped_ && budget_.ok() && (found_ < max_matches_ || !pending_.empty()); }
 
   const LinePattern& pattern_;
-  LineSearchOptions options_;
+  const LineSearchOptions options_;
   const std::string label_;
   const uint64_t max_matches_;
   const GrepSink& sink_;
@@ -101,6 +77,7 @@ class LineSearch {
   bool binary_ = false;  // a NUL was found
   bool ended_ = false;   // no further line is searched
   bool stopped_ = false;
+  std::string_view exceeded_limit_;
   std::unique_ptr<Utf16Decoder> decoder_;
   std::string decoded_;
   std::string partial_line_;  // the start of a line that continues in the next chunk
@@ -109,7 +86,7 @@ class LineSearch {
   std::deque<GrepLine> before_;
   uint64_t before_bytes_ = 0;
   std::deque<GrepMatch> pending_;  // matches whose after-context is incomplete
-  uint64_t pending_bytes_ = 0;     // size of the lines in pending_
+  uint64_t pending_bytes_ = 0;     // their match_bytes()
 };
 
 }  // namespace ragfs

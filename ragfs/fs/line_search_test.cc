@@ -31,7 +31,7 @@ std::vector<std::string> search_text(const std::string& pattern, const LineSearc
   return all;
 }
 
-// A plain pattern takes the memmem() fast path. In parentheses, it is matched by RE2 line by line.
+// A plain pattern takes the memmem() fast path. As an alternative, it is matched by RE2 line by line.
 TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
   std::mt19937 random(7);  // NOLINT(cert-msc51-cpp): the same texts each time
   const std::vector<std::string> fragments = {"ne", "needle", "\n",   "\r\n",     "\n\n",
@@ -45,7 +45,7 @@ TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
     const uint64_t max_matches = 1 + random() % 4;
     for (const std::string pattern : {"needle", "中文", "\xEF\xBF\xBD", " "}) {
       const auto plain = search_text(pattern, options, text, chunk_bytes, max_matches);
-      EXPECT_EQ(plain, search_text("(?:" + pattern + ")", options, text, chunk_bytes, max_matches))
+      EXPECT_EQ(plain, search_text(pattern + "|" + pattern, options, text, chunk_bytes, max_matches))
           << pattern << " in " << text;
       matches += plain.size();
     }
@@ -54,7 +54,7 @@ TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
 }
 
 // Buffering 100 long context lines for each of 100 matches would take gigabytes.
-TEST(LineSearch, EmitsMatchesEarlyAboveTheBufferLimit) {
+TEST(LineSearch, FailsAboveTheBufferLimit) {
   const auto pattern = LinePattern::compile("", false);
   size_t emitted = 0;
   const GrepSink sink = [&](GrepMatch&&) { return ++emitted > 0; };
@@ -63,10 +63,11 @@ TEST(LineSearch, EmitsMatchesEarlyAboveTheBufferLimit) {
   LineSearch search(*pattern, {.before_context = 100, .after_context = 100}, "f", UINT64_MAX, sink, budget);
   const std::string line(size_t{1} << 20, 'x');
   size_t fed = 0;
-  for (; fed < 100 && emitted == 0; ++fed) search.feed(line + "\n");
+  while (fed < 100 && search.feed(line + "\n")) ++fed;
   EXPECT_LT(fed, 20U);
   search.finish();
-  EXPECT_EQ(emitted, fed);
+  EXPECT_EQ(emitted, 0U) << "no match has its whole context";
+  EXPECT_TRUE(search.exceeded_limit().contains("context"));
 }
 
 TEST(LineSearch, ConsecutiveMatchesKeepTheirContext) {
@@ -87,9 +88,10 @@ TEST(LineSearch, ConsecutiveMatchesKeepTheirContext) {
   EXPECT_EQ(incomplete, 2U) << "only the last two matches lack context";
 }
 
-TEST(LineSearch, OnlyPlainTextIsALiteral) {
+TEST(LineSearch, LiteralIsPartOfEveryMatch) {
+  EXPECT_EQ(LinePattern::compile("a\\w+(算)法s?", false)->literal(), "算法");
   EXPECT_EQ(LinePattern::compile("some words", false)->literal(), "some words");
-  for (const char* pattern : {"a.b", "a|b", "^a", "a$", "[a]", "a\\b", "a{2}", "\xEF\xBF\xBD", ""}) {
+  for (const char* pattern : {"a|b", "[ab]", "(ab)?", "^a*$", "\xEF\xBF\xBD", ""}) {
     EXPECT_EQ(LinePattern::compile(pattern, false)->literal(), "") << pattern;
   }
   EXPECT_EQ(LinePattern::compile("words", true)->literal(), "");

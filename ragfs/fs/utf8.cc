@@ -1,6 +1,9 @@
 #include "ragfs/fs/utf8.h"
 
+#include <unicode/utf8.h>
+
 #include <cstddef>
+#include <cstring>
 
 namespace ragfs {
 namespace {
@@ -75,13 +78,22 @@ void append_utf8(std::string& out, char32_t code) {
   }
 }
 
-bool is_valid_utf8(std::string_view text) {
-  while (!text.empty()) {
-    const Sequence sequence = read_sequence(text);
-    if (!sequence.valid) return false;
-    text.remove_prefix(sequence.length);
+size_t ascii_prefix_bytes(std::string_view text) {
+  size_t offset = 0;
+  for (uint64_t word = 0; offset + sizeof word <= text.size(); offset += sizeof word) {
+    std::memcpy(&word, text.data() + offset, sizeof word);
+    if ((word & 0x8080'8080'8080'8080) != 0) break;
   }
-  return true;
+  while (offset < text.size() && U8_IS_SINGLE(text[offset])) ++offset;
+  return offset;
+}
+
+bool is_valid_utf8(std::string_view text) {
+  const auto* const bytes = reinterpret_cast<const uint8_t*>(text.data());
+  const size_t size = text.size();
+  UChar32 code = 0;
+  for (size_t offset = ascii_prefix_bytes(text); offset < size && code >= 0;) U8_NEXT(bytes, offset, size, code);
+  return code >= 0;
 }
 
 std::string lossy_utf8(std::string_view text) {

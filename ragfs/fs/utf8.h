@@ -18,6 +18,9 @@ char32_t take_code_point(std::string_view& text);
 
 void append_utf8(std::string& out, char32_t code);
 
+// The length of the longest prefix that is ASCII.
+size_t ascii_prefix_bytes(std::string_view text);
+
 bool is_valid_utf8(std::string_view text);
 
 // Replaces each maximal invalid subsequence with U+FFFD, as the Unicode standard recommends and Rust does.

@@ -18,6 +18,7 @@
 namespace ragfs::server {
 namespace {
 
+constexpr uint64_t kMaxContextLines = 1000;
 constexpr size_t kMaxGrepResponseBytes = 64 << 20;  // for a grep response that is not streamed
 constexpr int64_t kDefaultNodes = 100'000;          // entries in one tree or glob response
 constexpr int64_t kMaxCount = INT64_MAX;

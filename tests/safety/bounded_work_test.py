@@ -224,7 +224,7 @@ def cli(root, *arguments):
 
 @pytest.mark.parametrize("pattern, line_bytes, lines", [
     (HOSTILE_PATTERN, 1_000_000, 1), (HOSTILE_PATTERN, 2_400, 800), (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
-    ("a{0,1000}" * 45, 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
+    ("^" + "a{0,1000}" * 45 + "$", 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
 ], ids=["long line", "many lines", "anchored", "optional items", "unicode classes"])
 def test_expensive_patterns_are_rejected(tmp_path, pattern, line_bytes, lines):
     text = random_line(line_bytes * lines)

@@ -51,7 +51,7 @@ async function searchContents(directory, query, mode, signal) {
   const body = {path: toText(directory), pattern: mode === "regex" ? query : escapeRegex(query), recursive: true,
     case_insensitive: true, limit: MAX_RESULTS};
   const reply = await api.json("grep", {}, {body, signal});
-  // The user's own regular expression is not run here: unlike the server's RE2, it could take exponential time.
+  // The user's own regular expression is not run here: unlike on the server, it could take exponential time.
   const literal = new RegExp(escapeRegex(query), "iu");
   const files = new Map();
   for (const match of reply.matches) {
