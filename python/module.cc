@@ -11,6 +11,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
 #include "python/bind.h"
+#include "python/version_check.h"
 #include "ragfs/build_config.h"
 
 namespace ragfs::python {
@@ -47,6 +48,7 @@ bool wants_inline_hits() {
 }
 
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
+  check_openviking_version(py::module_::import("ragfs_python"), /*importing=*/false);
   const std::string path = optional_text(config_path, "config_path").value_or("");
   const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
   nlohmann::json sections;
@@ -97,4 +99,7 @@ PYBIND11_MODULE(ragfs_python, module) {
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   // The threads of the asynchronous lock calls must stop before the interpreter is finalized.
   py::module_::import("atexit").attr("register")(py::cpp_function(&rp::stop_async_locks));
+  // If this throws, each later import also raises ImportError, because pybind11 registers a class only once. The extra
+  // reference keeps the classes registered.
+  rp::check_openviking_version(module.inc_ref(), /*importing=*/true);
 }

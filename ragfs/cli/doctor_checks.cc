@@ -219,6 +219,8 @@ Finding check_module() {
     return {"module", fmt::format("warning: unknown, because {}", module.error().message)};
   }
   if (!module) return {"module", module.error().message, "", ExitCode::config};
+  if (module->stops) return {"module", module->version_problem, "", ExitCode::config};
+  if (!module->version_problem.empty()) return {"module", "warning: " + module->version_problem};
   const std::string openviking = fmt::format("OpenViking {} ({})", module->openviking_version, module->python);
   if (!module->ragfs_version.empty()) {
     return {"module", fmt::format("{} will load RAGFS {} from {}", openviking, module->ragfs_version, module->file)};

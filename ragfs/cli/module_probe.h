@@ -19,6 +19,8 @@ struct LoadedModule {
   std::string file;           // of an installed module; "" = the bundled one is used
   // Why an installed module cannot be imported. OpenViking then uses its bundled module without a message.
   std::string import_error;
+  std::string version_problem;  // what our module logs about an untested or unsupported OpenViking
+  bool stops = false;           // that problem prevents the start
 };
 
 // Uses the openviking-server in the directory of this program, or else the first one in $PATH.

@@ -39,12 +39,12 @@ client.close()
 class Installation:
     """A virtual environment with OpenViking's package, an ov.conf, and a workspace that does not exist yet."""
 
-    def __init__(self, folder: Path):
+    def __init__(self, folder: Path, package: Path | None = None):
         self.folder, self.bin, self.conf = folder, folder / "my venv" / "bin", folder / "ov.conf"
         venv.create(self.bin.parent, symlinks=True)
         (self.packages,) = self.bin.parent.glob("lib/python3*/site-packages")
         (dependencies,) = installed_tool("venv").glob("lib/python3*/site-packages")
-        (self.packages / "openviking.pth").write_text(f"{upstream.package()}\n{dependencies}\n")
+        (self.packages / "openviking.pth").write_text(f"{package or upstream.package()}\n{dependencies}\n")
         server = self.bin / "openviking-server"
         server.write_text(f"#!/bin/sh\n'''exec' \"{self.bin}/python3\" \"$0\" \"$@\"\n' '''{SERVER}")  # as pip does
         server.chmod(0o755)

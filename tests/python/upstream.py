@@ -19,21 +19,21 @@ LIBRARY = "openviking/lib"
 PARTS = ("openviking/", "openviking_cli/", "openviking.libs/")  # the last holds the module's bundled libraries
 
 
-def package() -> Path:
+def package(version: str = VERSION) -> Path:
     """A directory to import openviking from. The first call downloads the wheel."""
-    folder = ROOT / "build" / f"openviking-{VERSION}"
+    folder = ROOT / "build" / f"openviking-{version}"
     with build_lock(folder.name):
         if not (folder / "openviking_cli").exists():
-            _download(folder)
+            _download(folder, version)
     return folder
 
 
-def _download(folder: Path) -> None:
+def _download(folder: Path, version: str) -> None:
     staged = folder.with_name(folder.name + ".part")
     shutil.rmtree(staged, ignore_errors=True)
     staged.mkdir(parents=True)
     run([installed_tool("venv/bin/python3"), "-m", "pip", "download", "--quiet", "--disable-pip-version-check",
-         "--no-deps", "--only-binary=:all:", "-d", staged, f"openviking=={VERSION}"])
+         "--no-deps", "--only-binary=:all:", "-d", staged, f"openviking=={version}"])
     wheel = next(staged.glob("*.whl"))
     with zipfile.ZipFile(wheel) as archive:
         for name in archive.namelist():

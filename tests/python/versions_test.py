@@ -1,0 +1,90 @@
+"""Other releases of OpenViking beside our module: which module serves, what is logged, and what doctor says."""
+
+import shutil
+import subprocess
+
+import pytest
+
+import upstream
+from drop_in_test import CONFIG, Installation
+from workers import EMBEDDED, HERE, config_file
+
+pytestmark = pytest.mark.integration
+
+OUR_LINE = "module=ragfs-python/"
+
+
+def install(folder, package):
+    installation = Installation(folder, package)
+    installation.install()
+    (folder / "data/viking/a").mkdir(parents=True)
+    (folder / "data/viking/a/f").write_text("zero")
+    return installation
+
+
+def future_release(folder, old=b"", new=b""):
+    """A copy of the supported release with a higher version, and `new` in place of `old` in its bundled module."""
+    package = shutil.copytree(upstream.package(), folder / "package")
+    (package / "openviking" / "_version.py").write_text("version = '0.10.0'")
+    module = package / upstream.LIBRARY / "ragfs_python.abi3.so"
+    if old:
+        assert len(old) == len(new) and old in module.read_bytes()
+        module.write_bytes(module.read_bytes().replace(old, new))
+    return package
+
+
+def serve(installation, **env):
+    env.update(OPENVIKING_CONFIG_FILE=str(installation.conf), HOME=str(installation.folder))
+    return subprocess.run([installation.bin / "openviking-server", "zero"], env=env, cwd=installation.folder, text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
+
+
+def assert_unsupported(installation, reason):
+    output = serve(installation)
+    assert "found zero" in output and OUR_LINE not in output, output
+    (warning,) = (line[line.index("ragfs-python"):] for line in output.splitlines() if "ragfs-python" in line)
+    assert reason in warning and "outside changes" in warning
+    assert warning in installation.doctor()
+
+    settings = config_file(EMBEDDED)
+    output = serve(installation, RAGFS_CONFIG=settings)
+    error = output.splitlines()[-1].removeprefix("RuntimeError: ")
+    assert "found zero" not in output and reason in error and "RAGFS_CONFIG" in error, output
+    assert error in installation.doctor(CONFIG, RAGFS_CONFIG=settings)
+
+
+@pytest.mark.parametrize("version", ["0.5.1", "0.5.1.1"])
+def test_supported_release_needs_no_warning(tmp_path, version):
+    output = serve(install(tmp_path, upstream.package(version)))
+    assert "found zero" in output and OUR_LINE in output and output.count("ragfs-python") == 1, output
+
+
+def test_old_release_uses_its_own_module(tmp_path):
+    installation = install(tmp_path, upstream.package("0.5.0"))
+    # In this release, doctor's probe also reaches dependencies that are not installed.
+    stubs = f"{HERE}\n{HERE.parent}\nimport logging, upstream; upstream.stub_missing_imports()\n"
+    (installation.packages / "stubs.pth").write_text(stubs)
+    assert_unsupported(installation, "too old")
+    (installation.packages / "z.pth").write_text("import ragfs_python\n")
+    assert "ragfs_python was imported first" in serve(installation).splitlines()[-1]
+
+
+def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
+    installation = install(tmp_path, future_release(tmp_path))
+    output = serve(installation, RAGFS_CONFIG=config_file(EMBEDDED))
+    warning = "is not tested with OpenViking 0.10.0; continuing"
+    assert "found zero" in output and OUR_LINE in output and output.count(warning) == 1, output
+    assert warning in installation.doctor()
+
+
+@pytest.mark.parametrize("old, new", [(b"copy_within_mount", b"copy_across_mount"),
+                                      (b"directories_only=", b"directories_last="),
+                                      (b"after_context=0", b"after_context=2")])
+def test_newer_release_with_another_interface_uses_its_own_module(tmp_path, old, new):
+    assert_unsupported(install(tmp_path, future_release(tmp_path, old, new)), new.decode())
+
+
+def test_doctor_ignores_log_lines_after_the_answer(tmp_path):
+    installation = install(tmp_path, upstream.package())
+    (installation.packages / "z.pth").write_text("import atexit; atexit.register(print, 'closing\\n{}')\n")
+    assert "will load RAGFS" in installation.doctor()
