@@ -293,7 +293,9 @@ py::object file_dict(const FileInfo& info) {
   set_item(dict.ptr(), keys.name, text_object(info.name).release().ptr());
   set_item(dict.ptr(), keys.size, PyLong_FromUnsignedLongLong(info.size));
   set_item(dict.ptr(), keys.mode, PyLong_FromUnsignedLong(info.mode));
-  set_item(dict.ptr(), keys.time, time_text(second_of(info.mtime_ns)).release().ptr());
+  // A directory in S3 has no time. Upstream reports the present, which OpenViking indexes as the time of the update.
+  const int64_t mtime_ns = info.is_dir() && info.mtime_ns == 0 ? Clock::system().wall_ns() : info.mtime_ns;
+  set_item(dict.ptr(), keys.time, time_text(second_of(mtime_ns)).release().ptr());
   set_item(dict.ptr(), keys.is_dir, PyBool_FromLong(info.is_dir() ? 1 : 0));
   return dict;
 }

@@ -11,15 +11,28 @@
 #include "openviking/client/mount_parameters.h"
 #include "ragfs/build_config.h"
 #include "ragfs/encryption/encrypted_file_system.h"
+#include "ragfs/encryption/storage_sample.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
 namespace {
 
+constexpr std::string_view kShapeMismatch = "backend storage shape mismatch";
+
+// Older releases of OpenViking encrypted files without writing a guard file.
+Result<void> check_no_encrypted_files(FileSystem& backend) {
+  constexpr size_t kSampledFiles = 16;
+  const Result<StorageSample> sample = sample_storage(backend, kSampledFiles);
+  if (!sample && sample.error().code != ErrorCode::permission_denied) return std::unexpected(sample.error());
+  if (!sample || sample->sealed.empty()) return {};
+  return fail(ErrorCode::config, fmt::format("{} for '{}': {} is encrypted, and no root key was given", kShapeMismatch,
+                                             backend.traits().type, sample->sealed[0].text()));
+}
+
 // The guard file, at the root of a backend, shows whether the storage is encrypted (docs/internals/formats.md). An
 // empty one means that it is not. Creates an empty one if there is none, as upstream does.
 // The file is optional, so a process that may only read continues without it. Invalid credentials are an error.
-Result<void> make_guard_file(FileSystem& file_system) {
+Result<void> make_guard_file(FileSystem& file_system, FileSystem& backend) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
   const Result<FileInfo> existing = file_system.stat(Context(), guard);
   if (existing) return {};
@@ -30,6 +43,7 @@ Result<void> make_guard_file(FileSystem& file_system) {
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
+  if (auto plain = check_no_encrypted_files(backend); !plain) return plain;
   Result<void> created = file_system.create(Context(), guard);
   if (created) return {};
   const ErrorCode code = created.error().code;
@@ -102,8 +116,8 @@ ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
   // With encryption, EncryptedFileSystem creates its own guard file.
   if (!encrypts_) {
     options.prepare = [&](FileSystem& storage) {
-      Result<void> created = make_guard_file(storage);
-      if (!created) failed_call = ClientOp::write;
+      Result<void> created = make_guard_file(storage, *mount.backend);
+      if (!created && !created.error().message.starts_with(kShapeMismatch)) failed_call = ClientOp::write;
       return created;
     };
   }

@@ -47,17 +47,21 @@ BackendOptions backend_options(const std::string& type, const Json& parameters) 
   if (type == "sqlfs") {
     // SQLite is the default. The other backends are database servers.
     if (sqlite || !backend.is_string() || !is_set("backend")) {
-      return {.strings = {"backend", "db_path"}, .integers = {"busy_timeout_ms"}};
+      return {.strings = {"backend", "db_path"},
+              .booleans = {"cache_enabled"},
+              .integers = {"busy_timeout_ms", "cache_ttl_seconds"}};
     }
     return {.strings = {"backend", "host", "user", "password", "database"},
-            .integers = {"port", "busy_timeout_ms", "stall_timeout_ms"}};
+            .booleans = {"cache_enabled"},
+            .integers = {"port", "cache_ttl_seconds", "busy_timeout_ms", "stall_timeout_ms"}};
   }
   if (type != "s3fs") return {};
   BackendOptions s3{
       .strings = {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
                   "directory_marker_mode", "server_side_encryption", "sse_kms_key_id"},
-      .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"},
-      .integers = {"stall_timeout_ms"}};
+      .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type",
+                   "cache_enabled"},
+      .integers = {"stall_timeout_ms", "cache_ttl", "stat_cache_ttl"}};
   // An incomplete pair of credentials is ignored (mount_parameters.cc), so its keys then get a warning.
   if (is_set("access_key_id") && is_set("secret_access_key")) {
     s3.strings.insert(s3.strings.end(), {"access_key_id", "secret_access_key", "session_token"});

@@ -2,8 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -78,14 +80,12 @@ Result<void> parse_queuefs(const Json& parameters, QueueSection& queue) {
 }
 
 Result<void> parse_sqlfs(const Json& parameters, SqlSection& sql) {
-  // These configure upstream's listing cache. They are checked but not used.
+  // Upstream checks the types of its cache parameters only for sqlfs.
   if (parameters.contains("cache_enabled") && !parameters["cache_enabled"].is_boolean()) {
     return fail(ErrorCode::config, "cache_enabled must be a boolean");
   }
-  for (const char* key : {"cache_max_size", "cache_ttl_seconds"}) {
-    int64_t unused = 0;
-    if (auto read = read_integer(parameters, key, unused); !read) return read;
-  }
+  int64_t unused = 0;
+  if (auto read = read_integer(parameters, "cache_max_size", unused); !read) return read;
   if (auto read = read_integer(parameters, "busy_timeout_ms", sql.busy_timeout_ms); !read) return read;
   read_text(parameters, "db_path", sql.db_path);
   std::string backend = "sqlite";
@@ -132,10 +132,25 @@ void parse_s3fs(const Json& parameters, S3Section& s3) {
     s3.access_key_id.clear();
     s3.given_secret_access_key.clear();
   }
-  s3.disable_ssl = read_flag(parameters, "disable_ssl", !read_flag(parameters, "use_ssl", true));
+  s3.disable_ssl = !read_flag(parameters, "use_ssl", !read_flag(parameters, "disable_ssl", false));
   s3.use_path_style = read_flag(parameters, "use_path_style", true);
   s3.disable_batch_delete = read_flag(parameters, "disable_batch_delete", false);
   s3.auto_detect_content_type = read_flag(parameters, "auto_detect_content_type", false);
+}
+
+// The parameters of upstream's own caches in s3fs and sqlfs bound how long an outside change stays unnoticed.
+Result<void> parse_cache_parameters(const Json& parameters, std::initializer_list<const char*> ttl_keys,
+                                    MountConfig& mount) {
+  constexpr int64_t kMaxTtlSecs = 86'400;
+  mount.cache = mount.cache && read_flag(parameters, "cache_enabled", true);
+  std::optional<int64_t> shortest_secs;
+  for (const char* key : ttl_keys) {
+    int64_t secs = 0;  // selects the default, as in upstream
+    if (auto read = read_integer(parameters, key, secs); !read) return read;
+    if (secs > 0) shortest_secs = std::min(shortest_secs.value_or(kMaxTtlSecs), secs);
+  }
+  if (shortest_secs) mount.revalidate_ms = *shortest_secs * 1000;
+  return {};
 }
 
 // Names the type of a parameter in an error message.
@@ -168,8 +183,13 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_runtime, Mo
   }
   if (type == "localfs") return parse_localfs(parameters, mount);
   if (type == "queuefs") return parse_queuefs(parameters, mount.queue);
-  if (type == "sqlfs") return parse_sqlfs(parameters, mount.sql);
+  if (type == "sqlfs") {
+    if (auto parsed = parse_cache_parameters(parameters, {"cache_ttl_seconds"}, mount); !parsed) return parsed;
+    return parse_sqlfs(parameters, mount.sql);
+  }
   if (type == "s3fs") {
+    if (auto parsed = parse_cache_parameters(parameters, {"cache_ttl", "stat_cache_ttl"}, mount); !parsed)
+      return parsed;
     parse_s3fs(parameters, mount.s3);
     return read_integer(parameters, "stall_timeout_ms", mount.s3.stall_timeout_ms);
   }

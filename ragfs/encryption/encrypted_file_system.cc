@@ -12,6 +12,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/encryption/gated_file_system.h"
+#include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/grep_prefetcher.h"
@@ -155,22 +156,17 @@ Result<void> EncryptedFileSystem::check_storage() {
     return {};
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
-  int probes_left = kMaxProbedFiles;
-  std::string plaintext_path;
-  const DirectorySource listings{[&](PathView dir) { return inner_->read_dir(ctx, dir); }, {}};
-  // This user need not be able to read everything. For example, lost+found belongs to root.
-  const WalkRules rules{.on_unreadable = [](PathView) {}};
-  auto walked = walk(ctx, PathView(), rules, listings, [&](const WalkItem& item) -> Result<bool> {
-    if (item.info->kind != FileKind::file || item.info->size == 0) return true;
-    const Result<Bytes> prefix = inner_->read(ctx, item.path, 0, kSealedOverheadBytes);
-    if (!prefix && prefix.error().code == ErrorCode::permission_denied) return true;
-    if (!prefix) return std::unexpected(prefix.error());
-    if (!is_sealed(prefix->view())) plaintext_path = item.path.text();
-    return plaintext_path.empty() && --probes_left > 0;
-  });
-  if (!walked) return walked;
-  if (!plaintext_path.empty()) {
-    return storage_mismatch(*inner_, fmt::format("it contains unencrypted files, such as {}", plaintext_path));
+  const Result<StorageSample> sample = sample_storage(*inner_, kMaxProbedFiles);
+  if (!sample) return std::unexpected(sample.error());
+  if (!sample->plaintext.empty()) {
+    return storage_mismatch(*inner_,
+                            fmt::format("it contains unencrypted files, such as {}", sample->plaintext[0].text()));
+  }
+  // A guard file with a wrong key would make later mounts reject the right one.
+  const auto is_readable = [&](const Path& path) { return read(ctx, path, 0, 1).has_value(); };
+  if (!sample->sealed.empty() && std::ranges::none_of(sample->sealed, is_readable)) {
+    return storage_mismatch(
+        *inner_, fmt::format("the root key does not decrypt its files, such as {}", sample->sealed[0].text()));
   }
   if (const auto key = record_.sealing_key(ctx.deadline); !key) return std::unexpected(key.error());
   return {};

@@ -384,6 +384,22 @@ def test_sender_does_not_renew_for_a_killed_adopter(store, module):
 
 
 @SHARED_PROVIDERS
+def test_lease_of_a_killed_adopter_is_adopted_again(store):
+    first, second, third = (store.start(lock_expire_secs=600) for _ in range(3))
+    lease = first.acquire_exact_tree_batch(["/local/a/f"], [D])
+    handoff = first.to_handoff(lease)
+    first.handoff(lease)
+    first.adopt(handoff)
+    first.kill()
+    lease = second.adopt(handoff)
+    with pytest.raises(PeerError, match="is no longer owned by"):
+        third.adopt(handoff)
+    second.write(f"{D}/f", b"x", ctx=lease_ctx(lease))
+    second.release(lease)
+    assert not third.is_locked(D, False)
+
+
+@SHARED_PROVIDERS
 def test_handoff_survives_a_restart_and_can_be_repeated(store):
     sender = store.start()
     lease = sender.acquire(D, "tree")

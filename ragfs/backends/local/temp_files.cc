@@ -12,6 +12,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/process.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
@@ -28,24 +29,7 @@ constexpr int kMaxNameAttempts = 4;  // a name is taken only if two random insta
 
 bool is_hex(std::string_view text) { return text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
 
-// A PID is meaningful only within one boot and one PID namespace.
-std::string machine_token() {
-  std::string boot;
-  std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
-  struct stat pid_namespace = {};
-  if (::stat("/proc/self/ns/pid", &pid_namespace) == 0) boot += fmt::format("/{}", pid_namespace.st_ino);
-  return fmt::format("{:08x}", static_cast<uint32_t>(hash64(boot)));
-}
-
-// A killed process remains a zombie until it is reaped. In a container without an init process, it never is.
-bool has_exited(pid_t pid) {
-  if (::kill(pid, 0) != 0 && errno == ESRCH) return true;
-  std::ifstream file(fmt::format("/proc/{}/stat", pid));
-  std::string status;
-  std::getline(file, status);
-  const size_t name_end = status.rfind(')');  // the state follows the program's name
-  return name_end != std::string::npos && status.compare(name_end, 3, ") Z") == 0;
-}
+std::string machine_token() { return fmt::format("{:08x}", static_cast<uint32_t>(hash64(pid_scope()))); }
 
 }  // namespace
 

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include <charconv>
@@ -24,14 +25,16 @@ std::string rfc3339(int64_t timestamp_ns) {
                      parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, timestamp_ns % kNsPerSec);
 }
 
-// Returns nanoseconds since 1970, or 0 if `text` is malformed. Assumes UTC and ignores any offset.
+// Returns nanoseconds since 1970, or 0 if `text` is malformed. Older releases of OpenViking wrote local times.
 int64_t parse_rfc3339(const std::string& text) {
   struct tm parts{};
   const char* rest = strptime(text.c_str(), "%Y-%m-%dT%H:%M:%S", &parts);
   if (rest == nullptr) return 0;
   int64_t fraction_ns = 0;
   if (*rest == '.') fraction_ns = std::llround(strtod(rest, nullptr) * static_cast<double>(kNsPerSec));
-  return int64_t{timegm(&parts)} * kNsPerSec + fraction_ns;
+  struct tm zone{};
+  strptime(rest + strspn(rest, ".0123456789"), "%z", &zone);
+  return (int64_t{timegm(&parts)} - zone.tm_gmtoff) * kNsPerSec + fraction_ns;
 }
 
 // The array of bytes is written and read without the JSON library, whose document takes 16 bytes for each element.

@@ -34,15 +34,6 @@ Result<void> S3Config::validate() const {
   if (access_key_id.empty() != secret_access_key.empty()) {
     return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }
-  // In a key, '!' starts an escape and '/' separates the components. KeyCodec matches `encoded_chars` only against
-  // single-byte characters, so a non-ASCII character would have no effect.
-  if (encoded_chars.find_first_of("!/") != std::string::npos) {
-    return invalid_setting("normalize_encoding_chars", encoded_chars, "free of '!' and '/'");
-  }
-  for (const char c : encoded_chars) {
-    if (static_cast<unsigned char>(c) >= 0x80)
-      return invalid_setting("normalize_encoding_chars", encoded_chars, "ASCII");
-  }
   const bool uses_kms = server_side_encryption == "aws:kms" || server_side_encryption == "aws:kms:dsse";
   if (!uses_kms && !server_side_encryption.empty() && server_side_encryption != "AES256") {
     return invalid_setting("server_side_encryption", server_side_encryption, "AES256, aws:kms or aws:kms:dsse");

@@ -30,6 +30,23 @@ FileInfo directory_info(PathView path) {
   return {path.is_root() ? "/" : std::string(path.name()), 0, kDefaultDirMode, 0, FileKind::directory};
 }
 
+// Upstream keeps a leading slash of the prefix in its keys, and KeyCodec does not. If the store distinguishes the two,
+// upstream's files would seem to be gone. Its guard file shows where they are.
+Result<void> check_leading_slash(const Bucket& bucket, std::string_view base) {
+  const std::string& prefix = bucket.config().prefix;
+  if (!prefix.starts_with('/')) return {};
+  Context ctx;
+  ctx.deadline = Deadline::in_ms(bucket.config().connect_timeout_ms);
+  const auto ours = bucket.head(ctx, fmt::format("{}backend_meta.json", base));
+  if (!ours || *ours) return {};
+  const std::string upstream_base = prefix.substr(0, prefix.find_last_not_of('/') + 1) + "/";
+  const auto theirs = bucket.head(ctx, upstream_base + "backend_meta.json");
+  if (!theirs || !*theirs) return {};  // many stores reject such a key
+  return fail(ErrorCode::config, fmt::format("s3fs prefix: keys with a leading slash are not supported; move the "
+                                             "objects from '{}' to '{}', and remove the slash from the prefix",
+                                             upstream_base, base));
+}
+
 }  // namespace
 
 Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& settings) {
@@ -41,6 +58,8 @@ Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& setting
   if (config.server_side_encryption != "AES256") default_from("RAGFS_S3_SSE_KMS_KEY_ID", config.sse_kms_key_id);
   default_from("RAGFS_S3_SERVER_SIDE_ENCRYPTION", config.server_side_encryption);
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  // As in upstream, '/' and non-ASCII characters are never escaped.
+  std::erase_if(config.encoded_chars, [](char c) { return c == '/' || static_cast<unsigned char>(c) >= 0x80; });
   const bool keys_given = !config.access_key_id.empty();
   const Result<AwsProfile> profile =
       read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); }, keys_given);
@@ -61,7 +80,10 @@ Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& setting
     return fail(ErrorCode::config,
                 fmt::format("s3fs: no credentials for bucket {}: {}", config.bucket, credentials.error().message));
   }
-  return std::unique_ptr<S3FileSystem>(new S3FileSystem(config, *std::move(credentials), limits));
+  std::unique_ptr<S3FileSystem> fs(new S3FileSystem(config, *std::move(credentials), limits));
+  if (auto checked = check_leading_slash(fs->bucket_, fs->codec_.base()); !checked)
+    return std::unexpected(checked.error());
+  return fs;
 }
 
 S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials, HttpLimits limits)

@@ -13,6 +13,7 @@
 #include <array>
 
 #include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/content_types.h"
 #include "ragfs/backends/s3/key_probe.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/drop_value.h"
@@ -25,23 +26,6 @@ namespace {
 // Limits appends and partial writes, which hold the whole object in memory.
 constexpr uint64_t kMaxRewriteBytes = uint64_t{1} << 30;
 constexpr int kRewriteAttempts = 20;
-
-struct ContentType {
-  std::string_view extension;
-  const char* type;
-};
-constexpr std::array kContentTypes = {
-    ContentType{".md", "text/markdown"},     ContentType{".txt", "text/plain"},
-    ContentType{".html", "text/html"},       ContentType{".css", "text/css"},
-    ContentType{".csv", "text/csv"},         ContentType{".json", "application/json"},
-    ContentType{".xml", "application/xml"},  ContentType{".yaml", "application/yaml"},
-    ContentType{".yml", "application/yaml"}, ContentType{".js", "text/javascript"},
-    ContentType{".pdf", "application/pdf"},  ContentType{".zip", "application/zip"},
-    ContentType{".png", "image/png"},        ContentType{".jpg", "image/jpeg"},
-    ContentType{".jpeg", "image/jpeg"},      ContentType{".gif", "image/gif"},
-    ContentType{".webp", "image/webp"},      ContentType{".svg", "image/svg+xml"},
-    ContentType{".mp3", "audio/mpeg"},       ContentType{".mp4", "video/mp4"},
-};
 
 WriteResult result_of(uint64_t bytes, const ObjectMeta& meta) { return {bytes, meta.file_meta()}; }
 
@@ -98,10 +82,7 @@ PutOptions S3FileSystem::put_options(PathView path) const {
   // A lock file is never cached, so its modification time is not needed.
   const bool is_lock = is_lock_file_name(path.name());
   PutOptions options{.may_drop_condition = !is_lock, .confirm = !is_lock};
-  if (!bucket_.config().detect_content_type) return options;
-  for (const ContentType& entry : kContentTypes) {
-    if (path.name().ends_with(entry.extension)) options.content_type = entry.type;
-  }
+  if (bucket_.config().detect_content_type) options.content_type = content_type_of(path.name());
   return options;
 }
 

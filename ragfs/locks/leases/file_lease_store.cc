@@ -475,7 +475,9 @@ Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& 
   for (const Target& target : *targets) {
     const auto token = target.file == name ? primary : io_.read(target.file);
     if (!token) return std::unexpected(token.error());
-    if (!*token || (*token)->owner != handoff.owner_id) return std::nullopt;
+    if (!*token) return std::nullopt;
+    const std::string& holder = (*token)->owner;
+    if (holder != handoff.owner_id && !has_exited_adopter(holder, handoff.owner_id)) return std::nullopt;
     const auto file = attach(target, handoff.owner_id, &**token);
     if (!file) return std::unexpected(file.error());
     if (*file == nullptr) return std::nullopt;

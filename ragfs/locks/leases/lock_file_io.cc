@@ -128,7 +128,8 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
   const int64_t now_ns = Clock::system().wall_ns();
   int64_t renewed_ns = token ? token->time_ns : 0;
   // If the token has no plausible time, use the file's modification time, which each renewal also updates.
-  if (!token || renewed_ns > now_ns) {
+  // An encrypted lock file is left over from an old OpenViking, and is stale at any age.
+  if (token ? renewed_ns > now_ns : !content->view().starts_with("OVE1")) {
     const auto info = file.backend->stat(Context(), file.within());
     if (!info && is_absence(info.error().code)) return std::nullopt;
     if (!info) return lock_io_error(info.error());

@@ -1,9 +1,12 @@
 #include "ragfs/locks/leases/lock_token.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <charconv>
 
+#include "ragfs/base/hash.h"
+#include "ragfs/base/process.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
@@ -38,6 +41,17 @@ Deadline usable_until(int64_t renewed_ns, int64_t expire_ms) {
   return Deadline::in_ns(renewed_ns - Clock::system().wall_ns() + expire_ms * (kNsPerMs / 10 * 9));
 }
 
-std::string adopter_suffix() { return fmt::format("~{:016x}", random_u64()); }
+std::string adopter_suffix() {
+  return fmt::format("~{:016x}-{}-{:016x}", hash64(pid_scope()), ::getpid(), random_u64());
+}
+
+bool has_exited_adopter(std::string_view holder, std::string_view owner_id) {
+  const std::string scope = pid_scope();
+  const std::string prefix = fmt::format("{}~{:016x}-", owner_id, hash64(scope));
+  if (scope.empty() || !holder.starts_with(prefix)) return false;
+  pid_t pid = 0;
+  std::from_chars(holder.data() + prefix.size(), holder.data() + holder.size(), pid);
+  return pid > 0 && has_exited(pid);
+}
 
 }  // namespace ragfs

@@ -28,8 +28,11 @@ Result<LockToken> parse_lock_token(std::string_view text);
 // The last tenth of the token's lifetime is left for requests in transit, and for differences between clocks.
 Deadline usable_until(int64_t renewed_ns, int64_t expire_ms);
 
-// Returns "~" and 16 random hex digits. A process that takes over ("adopts") a handed-off lease appends it to the owner
+// Returns a new "~SCOPE-PID-RANDOM". A process that takes over ("adopts") a handed-off lease appends it to the owner
 // of each token, so that no other process can adopt, renew or release that token.
 std::string adopter_suffix();
+// Whether `holder` is `owner_id` with the suffix of a process that is known to have exited. The token can then be
+// adopted again, so that a restarted server need not wait for its expiry.
+bool has_exited_adopter(std::string_view holder, std::string_view owner_id);
 
 }  // namespace ragfs

@@ -98,15 +98,17 @@ end
 return newest
 )lua";
 
-// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, then the mode: "adopt", or
-// "query" to change nothing. Returns the kinds, or nothing if a token is missing, stale or already adopted.
+// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, a holder that has exited or "",
+// then the mode: "adopt", or "query" to change nothing. Returns the kinds, or nothing if a token is missing or stale.
+// If another store has adopted a token, returns its holder as a string.
 constexpr std::string_view kAdoptScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
 local kinds = {}
 for i = 1, #KEYS do
   local holder, ns, kind = string.match(redis.call('HGET', KEYS[i], ARGV[i + 3]) or '', '^(.*):(%d+):([ET])$')
-  if not holder or (holder ~= ARGV[1] and holder ~= ARGV[2]) or ns / 1e9 < oldest then return {} end
+  if not holder or holder == '' or ns / 1e9 < oldest then return {} end
+  if holder ~= ARGV[1] and holder ~= ARGV[2] and holder ~= ARGV[#ARGV - 1] then return holder end
   kinds[i] = kind
 end
 if ARGV[#ARGV] == 'query' then return kinds end
@@ -456,8 +458,12 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::run_adopt(cons
   const std::string& owner = handoff.owner_id;
   std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
   arguments.insert(arguments.end(), paths.begin(), paths.end());
-  arguments.emplace_back(mode);
-  const auto kinds = run(adopt_, paths, std::move(arguments));
+  arguments.insert(arguments.end(), {"", std::string(mode)});
+  auto kinds = run(adopt_, paths, arguments);
+  if (kinds && kinds->items.empty() && has_exited_adopter(kinds->text.view(), owner)) {
+    arguments[arguments.size() - 2] = kinds->text.view();
+    kinds = run(adopt_, paths, std::move(arguments));
+  }
   if (!kinds) return std::unexpected(kinds.error());
   if (kinds->items.size() != paths.size()) return std::nullopt;
   Requests locks;

@@ -1,0 +1,36 @@
+#include "ragfs/encryption/storage_sample.h"
+
+#include "ragfs/encryption/sealed_file.h"
+#include "ragfs/fs/walk.h"
+
+namespace ragfs {
+namespace {
+
+// /_system/tasks or /ACCOUNT/_system/tasks
+bool is_task_directory(PathView path) {
+  return path.text().ends_with("/_system/tasks") && path.parent().parent().text().rfind('/') == 0;
+}
+
+}  // namespace
+
+Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files) {
+  const Context ctx;
+  StorageSample sample;
+  const DirectorySource listings{[&](PathView dir) { return storage.read_dir(ctx, dir); }, {}};
+  // This user need not be able to read everything. For example, lost+found belongs to root.
+  WalkRules rules{.on_unreadable = [](PathView) {}};
+  rules.enter = [](const WalkItem& item) { return !is_task_directory(item.path); };
+  const Result<void> walked = walk(ctx, PathView(), rules, listings, [&](const WalkItem& item) -> Result<bool> {
+    if (item.info->kind != FileKind::file || item.info->size == 0) return true;
+    const Result<Bytes> prefix = storage.read(ctx, item.path, 0, kSealedOverheadBytes);
+    if (!prefix && (prefix.error().code == ErrorCode::permission_denied || is_absence(prefix.error().code)))
+      return true;
+    if (!prefix) return std::unexpected(prefix.error());
+    (is_sealed(prefix->view()) ? sample.sealed : sample.plaintext).emplace_back(item.path);
+    return sample.sealed.size() + sample.plaintext.size() < max_files;
+  });
+  if (!walked) return std::unexpected(walked.error());
+  return sample;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,34 @@
+"""Mount parameters and the workspaces of older OpenViking releases behave as in upstream's module."""
+
+import json
+
+import pytest
+
+import upstream
+from s3_test import KEY, SECRET, minio, moto  # noqa: F401
+from workers import OURS, run_script
+
+
+@pytest.fixture(params=["ours", pytest.param("upstream", marks=pytest.mark.integration)])
+def module(request):
+    return OURS if request.param == "ours" else upstream.directory()
+
+
+def bucket(endpoint):
+    return json.dumps({"bucket": "tree", "endpoint": endpoint, "access_key_id": KEY, "secret_access_key": SECRET})
+
+
+@pytest.mark.parametrize("name", ["encrypted_without_guard", "encrypted_lock_file", "old_queue", "cache_parameters"])
+def test_local_workspace(name, module):
+    run_script("workspaces_worker.py", name, module=module)
+
+
+@pytest.mark.integration
+def test_s3_parameters(minio, module):
+    run_script("workspaces_worker.py", "s3_parameters", bucket(minio), module=module)
+
+
+@pytest.mark.integration
+def test_files_below_a_leading_slash_do_not_seem_to_be_gone(moto, upstream_module):
+    for module in (upstream_module, OURS):
+        run_script("workspaces_worker.py", "leading_slash", bucket(moto), module=module)
