@@ -74,7 +74,7 @@ def test_a_holder_that_is_cut_off_from_s3_sends_nothing_later(minio, redis, stac
 def blocked_writes(plugin: str, folder):
     if plugin == "localfs":
         with open(folder / "a/f", "r+b") as file:
-            fcntl.lockf(file, fcntl.LOCK_EX)
+            fcntl.lockf(file, fcntl.LOCK_EX, 2**63 - 1)  # with a length, as another RAGFS writer would
             yield
     else:
         with contextlib.closing(sqlite3.connect(folder / "tree.db", isolation_level=None)) as database:
