@@ -50,8 +50,8 @@ Result<void> check_listable(Endpoint& endpoint, const Context& ctx, std::atomic<
   Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
   if (!group) return std::unexpected(std::move(group.error()));
   const Result<bool> kept = keeps_key(endpoint, *group, known, directory, suffix);
-  if (!kept) return std::unexpected(kept.error());
-  return *kept ? Result<void>() : fail_client_safe(ErrorCode::invalid_path, std::move(refusal));
+  if (!kept && !is_denied(kept)) return std::unexpected(kept.error());
+  return kept.value_or(true) ? Result<void>() : fail_client_safe(ErrorCode::invalid_path, std::move(refusal));
 }
 
 }  // namespace

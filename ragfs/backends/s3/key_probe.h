@@ -1,8 +1,9 @@
 // Tests whether the store keeps an unusual key as it is given. Some stores accept such a key, but then store it under
 // another name or never list it.
 //
-// Each test writes a hidden object and looks for it in a listing, once per mount, when the first such key is used. The
-// key is refused unless the test succeeds, so nothing depends on recognizing the store.
+// Each test writes a hidden object and looks for it in a listing, once per mount, when the first such key is used. A
+// backslash is refused unless its test succeeds, so no security check depends on recognizing the store. The other tests
+// are omitted if they are denied.
 // Thread-safety: may be called from any thread.
 #pragma once
 

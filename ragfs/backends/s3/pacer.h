@@ -17,14 +17,14 @@ namespace ragfs::s3 {
 
 class Pacer {
  public:
-  // Returns the time at which the caller may send one request.
-  int64_t reserve(int64_t now_ns) {
+  // Returns 0 if the caller may send one request now, and otherwise the time to ask again. Turns are not reserved in
+  // advance, so a shorter interval applies at once.
+  int64_t try_take_turn(int64_t now_ns) {
     const int64_t interval_ns = interval_ns_;
-    if (interval_ns < kNsPerMs) return now_ns;
-    for (int64_t next_ns = next_ns_;;) {
-      const int64_t turn_ns = std::clamp(next_ns, now_ns, now_ns + kMaxWaitNs);
-      if (next_ns_.compare_exchange_weak(next_ns, turn_ns + interval_ns)) return turn_ns;
-    }
+    if (interval_ns < kNsPerMs) return 0;
+    int64_t last_ns = last_turn_ns_;
+    const bool is_taken = now_ns >= last_ns + interval_ns && last_turn_ns_.compare_exchange_strong(last_ns, now_ns);
+    return is_taken ? 0 : last_ns + interval_ns;
   }
 
   void on_accepted() {
@@ -42,7 +42,7 @@ class Pacer {
       increased_ns_ = now_ns;
     }
     const int64_t since_ns = refusing_since_ns_;
-    const bool was_idle = now_ns - increased_ns > 2 * kMaxWaitNs;
+    const bool was_idle = now_ns - increased_ns > kIdleNs;
     if (since_ns != 0 && !was_idle) return since_ns;
     refusing_since_ns_ = now_ns;
     return now_ns;
@@ -50,11 +50,11 @@ class Pacer {
 
  private:
   static constexpr int64_t kFirstIntervalNs = 4 * kNsPerMs;
-  static constexpr int64_t kMaxIntervalNs = 200 * kNsPerMs;  // below that rate, the backoff of each request applies
-  static constexpr int64_t kMaxWaitNs = 5 * kNsPerSec;
+  static constexpr int64_t kMaxIntervalNs = 100 * kNsPerMs;  // below that rate, the backoff of each request applies
+  static constexpr int64_t kIdleNs = 10 * kNsPerSec;
 
   std::atomic<int64_t> interval_ns_{0};
-  std::atomic<int64_t> next_ns_{0};
+  std::atomic<int64_t> last_turn_ns_{0};
   std::atomic<int64_t> increased_ns_{0};
   std::atomic<int64_t> refusing_since_ns_{0};  // 0 if the last request was accepted
 };

@@ -207,11 +207,9 @@ void RequestGroup::send_due() {
 }
 
 bool RequestGroup::take_turn(int64_t now_ns) {
-  // Half of the remaining time is kept for the request itself.
-  if (turn_ns_ == 0) turn_ns_ = std::min(endpoint_->pacer.reserve(now_ns), now_ns + deadline_.remaining_ns() / 2);
-  if (turn_ns_ > now_ns) return false;
-  turn_ns_ = 0;
-  return true;
+  // Turns are not fair, so a call that is about to time out does not wait for one.
+  turn_ns_ = deadline_.remaining_ns() < kNsPerSec ? 0 : endpoint_->pacer.try_take_turn(now_ns);
+  return turn_ns_ == 0;
 }
 
 void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& response) {
@@ -413,7 +411,8 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
 int64_t RequestGroup::next_due_ns() const {
   int64_t next_ns = deadline_.at_monotonic_ns();
   for (const auto& [id, pending] : pending_) {
-    if (pending->is_queued()) next_ns = std::min(next_ns, std::max(pending->due_ns, turn_ns_));
+    // HttpSession::wait() rounds down to milliseconds, and would spin before a turn.
+    if (pending->is_queued()) next_ns = std::min(next_ns, std::max(pending->due_ns, turn_ns_ + kNsPerMs));
   }
   return next_ns;
 }

@@ -181,7 +181,7 @@ class RequestGroup {
   HttpSessionPool::Lease session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;
-  int64_t turn_ns_ = 0;            // reserved with the Pacer; 0 if none is
+  int64_t turn_ns_ = 0;            // see take_turn()
   bool lacks_connection_ = false;  // the process has none to spare, so a request in flight must finish first
   std::map<size_t, std::unique_ptr<PendingRequest>> pending_;
 };
