@@ -168,8 +168,10 @@ TEST_P(CaseA31, NamesOf255BytesWorkInEveryOperation) {
     ASSERT_EQ(kind(fs().write(ctx, P("/d" + path), "x", 0, WriteFlag::create_new)), "already_exists");
     EXPECT_EQ(get("/d" + path), "five");
     ASSERT_EQ(kind(fs().remove_all(ctx, P("/d"))), "ok");
-    make_dir(path);
-    ASSERT_EQ(kind(fs().remove(ctx, P(path))), "ok");
+    make_dir("/e");  // with versioning, MinIO cannot give the name of a removed file to a directory
+    make_dir("/e" + path);
+    ASSERT_EQ(kind(fs().remove(ctx, P("/e" + path))), "ok");
+    ASSERT_EQ(kind(fs().remove(ctx, P("/e"))), "ok");
   }
 }
 
