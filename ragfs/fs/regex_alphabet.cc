@@ -123,28 +123,36 @@ std::string_view RegexAlphabet::encode(std::string_view line) {
   constexpr UChar32 kCachedCharacters = 0x10000;
   constexpr size_t kBlockBytes = 1024;
   if (interval_starts_.empty()) return line;
-  size_t offset = framed_others_.isEmpty() ? ascii_prefix_bytes(line) : 0;
-  if (!framed_words_.isEmpty()) offset = std::min(offset, line.find('_'));
-  if (offset == line.size()) return line;
+  const bool keeps_ascii = framed_others_.isEmpty();
+  const bool keeps_underscore = framed_words_.isEmpty() || !line.contains('_');
+  const auto unchanged_bytes = [&](std::string_view text) {
+    const size_t ascii = keeps_ascii ? ascii_prefix_bytes(text) : 0;
+    return keeps_underscore ? ascii : std::min(ascii, text.substr(0, ascii).find('_'));
+  };
+  if (unchanged_bytes(line) == line.size()) return line;
   encodings_.resize(kCachedCharacters);
   Encoding* const cache = encodings_.data();
-  encoded_ = line.substr(0, offset);
+  Encoding uncached;
   const char* const input = line.data();
-  while (offset < line.size()) {
-    char block[kBlockBytes + sizeof(Encoding)];
-    size_t size = 0;
-    while (offset < line.size() && size < kBlockBytes) {
+  size_t size = 0;
+  for (size_t offset = 0; offset < line.size();) {
+    const size_t end = std::min(line.size(), offset + kBlockBytes);
+    if (const size_t needed = size + kBlockBytes * sizeof(Encoding); encoded_.size() < needed) encoded_.resize(needed);
+    char* const output = encoded_.data();
+    const size_t copied = unchanged_bytes(line.substr(offset, end - offset));
+    std::memcpy(output + size, input + offset, copied);
+    size += copied;
+    for (offset += copied; offset < end;) {
       UChar32 character = 0;
       U8_NEXT_UNSAFE(input, offset, character);
-      Encoding uncached;
-      Encoding& encoding = character < kCachedCharacters ? cache[character] : uncached;
+      Encoding& encoding = character < kCachedCharacters ? cache[character] : (uncached = {});
       if (encoding.size == 0) encoding = encoding_of(character);
-      std::memcpy(block + size, &encoding, sizeof encoding);  // a constant size needs only one instruction
+      std::memcpy(output + size, &encoding, sizeof encoding);  // a constant size needs only one instruction
       size += encoding.size;
+      if (keeps_ascii && character >= kFirstNonAscii && offset < end && U8_IS_SINGLE(input[offset])) break;
     }
-    encoded_.append(block, size);
   }
-  return encoded_;
+  return {encoded_.data(), size};
 }
 
 }  // namespace ragfs

@@ -1,7 +1,9 @@
 #include "ragfs/fs/utf8.h"
 
+#include <endian.h>
 #include <unicode/utf8.h>
 
+#include <bit>
 #include <cstddef>
 #include <cstring>
 
@@ -82,7 +84,8 @@ size_t ascii_prefix_bytes(std::string_view text) {
   size_t offset = 0;
   for (uint64_t word = 0; offset + sizeof word <= text.size(); offset += sizeof word) {
     std::memcpy(&word, text.data() + offset, sizeof word);
-    if ((word & 0x8080'8080'8080'8080) != 0) break;
+    word = le64toh(word) & 0x8080'8080'8080'8080;
+    if (word != 0) return offset + static_cast<size_t>(std::countr_zero(word)) / 8;
   }
   while (offset < text.size() && U8_IS_SINGLE(text[offset])) ++offset;
   return offset;
@@ -92,7 +95,10 @@ bool is_valid_utf8(std::string_view text) {
   const auto* const bytes = reinterpret_cast<const uint8_t*>(text.data());
   const size_t size = text.size();
   UChar32 code = 0;
-  for (size_t offset = ascii_prefix_bytes(text); offset < size && code >= 0;) U8_NEXT(bytes, offset, size, code);
+  for (size_t offset = 0; offset < size && code >= 0;) {
+    offset += ascii_prefix_bytes(text.substr(offset));
+    while (offset < size && !U8_IS_SINGLE(bytes[offset]) && code >= 0) U8_NEXT(bytes, offset, size, code);
+  }
   return code >= 0;
 }
 
