@@ -3,14 +3,18 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kMaxFetchedEntries = 1'000;  // one page of an S3 listing
-constexpr size_t kMaxAncestors = 8;             // searched for one path
+constexpr uint32_t kFirstFetchEntries = 1'000;  // one page of an S3 listing
+constexpr uint32_t kFetchGrowth = 10;           // of the limit, after a remote directory has exceeded it
+constexpr size_t kPackedEntryBytes = 40;        // without the name
+constexpr size_t kTypicalEntryBytes = 84;
+constexpr size_t kMaxAncestors = 8;  // searched for one path
 // Listing this many entries costs about as much as one stat.
 constexpr size_t kRemoteEntriesPerMiss = 250;
 constexpr size_t kLocalEntriesPerMiss = 16;
@@ -179,18 +183,33 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
   if (target.at.check_entry(ObjectKind::listing, target.at.view().now()) == Freshness::open_intent) {
     return fail_at(ErrorCode::would_block, dir);
   }
+  const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
+  const uint32_t limit = std::max(hints_.get(mix64(key)), kFirstFetchEntries);
   Context bounded = ctx;
-  bounded.max_listing_entries = kMaxFetchedEntries;
+  bounded.max_listing_entries = limit;
+  if (limit > kFirstFetchEntries) {
+    hints_.set(key, kMissesIfUncacheable);  // other misses do not wait for a long listing
+    // Leave time for the call that the listing should replace.
+    if (!ctx.deadline.is_never()) bounded.deadline = Deadline::in_ns(ctx.deadline.remaining_ns() / 2);
+  }
   Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, target, path);
   if (listing) {
     const size_t entries = (*listing)->size();
     const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
+    uint64_t bytes = 0;
+    for (const FileInfo& entry : **listing) bytes += kPackedEntryBytes + entry.name.size();
     // A backend may ignore max_listing_entries and return more.
-    hints_.set(key, static_cast<uint32_t>(cost) + (entries > kMaxFetchedEntries ? kMissesIfUncacheable : 0));
+    hints_.set(key, static_cast<uint32_t>(cost) + (entries > limit || bytes > max_bytes ? kMissesIfUncacheable : 0));
+  } else if (listing.error().code == ErrorCode::too_large && is_remote(traits_) &&
+             limit < max_bytes / kTypicalEntryBytes) {
+    hints_.set(mix64(key), limit * kFetchGrowth);
+    hints_.set(key, limit / kFirstFetchEntries);
   } else if (const ErrorCode code = listing.error().code; !is_absence(code)) {
     const bool is_lasting =
         code == ErrorCode::too_large || code == ErrorCode::not_supported || code == ErrorCode::permission_denied;
     hints_.set(key, is_lasting ? kMissesIfUncacheable : kMissesAfterFailure);
+  } else {
+    hints_.set(key, 0);
   }
   return listing;
 }

@@ -9,6 +9,7 @@
 //   directory is listed when a path misses again. Its first read never uses a listing, and so finds a file that another
 //   program has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
+// - The first fetch stops at 1,000 entries. In a remote backend, further misses raise that limit tenfold each time.
 // - A directory that is too large or cannot be cached is not fetched during the next 10,000 misses in it.
 // Each search first asks KnownDirectories. If a listing shows that the path is a directory, it is added there.
 // Thread-safety: all methods may be called from any thread.
@@ -83,7 +84,7 @@ class AncestorListings {
   CacheReader& reader_;
   FillCoordinator& fills_;
   // The key absence_id(), a hash of the path, holds its History. The key ~absence_id() of a directory holds the number
-  // of misses that must pass before the directory is fetched again.
+  // of misses that must pass before the directory is fetched again, and mix64() of that key holds its limit.
   PathHints& hints_;
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;

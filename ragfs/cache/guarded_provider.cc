@@ -55,7 +55,8 @@ GuardedProvider::GuardedProvider(std::shared_ptr<CacheProvider> provider, GuardC
     : provider_(std::move(provider)),
       capabilities_(provider_->capabilities()),
       config_(config),
-      in_process_(capabilities_.zero_copy) {}
+      in_process_(capabilities_.zero_copy),
+      stuck_keys_(config.window_ms / config.failures_to_open) {}
 
 Deadline GuardedProvider::call_deadline(Deadline deadline) const {
   if (in_process_) return Deadline::never();
@@ -97,6 +98,7 @@ bool GuardedProvider::probe_if_due() {
     open_breaker_locked();
     return false;
   }
+  successes_.fetch_add(1, std::memory_order_relaxed);
   failures_ = 0;
   pause_ms_ = 0;
   end_open_period_locked();
@@ -185,11 +187,28 @@ GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
       record_result(result);
     return result;
   }
-  return guarded_call<GetResult>(gets_, deadline, [&](Deadline until) { return provider_->get(key, until); });
+  if (stuck_keys_.is_bypassed(key.hash())) return shed_stuck_key();
+  GetResult result =
+      guarded_call<GetResult>(gets_, deadline, [&](Deadline until) { return provider_->get(key, until); });
+  record_get(key, result);
+  return result;
+}
+
+std::unexpected<Error> GuardedProvider::shed_stuck_key() {
+  shed_.fetch_add(1, std::memory_order_relaxed);
+  return fail(ErrorCode::would_block,
+              fmt::format("cache provider '{}': a key is bypassed after repeated timeouts", name()));
+}
+
+void GuardedProvider::record_get(const CacheKey& key, const GetResult& result) {
+  if (in_process_) return;
+  if (result) return stuck_keys_.on_answer(key.hash());
+  if (result.error().code == ErrorCode::timeout) stuck_keys_.on_timeout(key.hash(), successes_.load());
 }
 
 Result<void> GuardedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                   Deadline deadline) {
+  if (stuck_keys_.is_bypassed(key.hash())) return shed_stuck_key();
   return guarded_call<Result<void>>(puts_, deadline,
                                     [&](Deadline until) { return provider_->put(key, value, options, until); });
 }
@@ -227,14 +246,35 @@ std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, LatencyH
   return results;
 }
 
+template <typename Call>
+std::vector<GetResult> GuardedProvider::get_in_batches(std::span<const CacheKey> keys, Deadline deadline,
+                                                       const Call& call) {
+  if (in_process_) return in_batches<GetResult>(keys, gets_, deadline, call);
+  std::vector<GetResult> results(keys.size());
+  std::vector<CacheKey> sent;
+  std::vector<size_t> indexes;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (stuck_keys_.is_bypassed(keys[i].hash())) {
+      results[i] = shed_stuck_key();
+      continue;
+    }
+    sent.push_back(keys[i]);
+    indexes.push_back(i);
+  }
+  std::vector<GetResult> fetched = in_batches<GetResult>(std::span<const CacheKey>(sent), gets_, deadline, call);
+  for (size_t n = 0; n < sent.size(); ++n) {
+    record_get(sent[n], fetched[n]);
+    results[indexes[n]] = std::move(fetched[n]);
+  }
+  return results;
+}
+
 std::vector<GetResult> GuardedProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<GetResult>(keys, gets_, deadline,
-                               [&](auto batch, Deadline until) { return provider_->get_many(batch, until); });
+  return get_in_batches(keys, deadline, [&](auto batch, Deadline until) { return provider_->get_many(batch, until); });
 }
 
 std::vector<GetResult> GuardedProvider::peek_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<GetResult>(keys, gets_, deadline,
-                               [&](auto batch, Deadline until) { return provider_->peek_many(batch, until); });
+  return get_in_batches(keys, deadline, [&](auto batch, Deadline until) { return provider_->peek_many(batch, until); });
 }
 
 std::vector<Result<void>> GuardedProvider::put_many(std::span<const PutItem> items, Deadline deadline) {

@@ -23,6 +23,7 @@
 
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/cache/stuck_keys.h"
 #include "ragfs/provider.h"
 
 namespace ragfs {
@@ -50,7 +51,7 @@ struct GuardLatencies {
 
 struct GuardCounts {
   uint64_t calls = 0;
-  uint64_t shed = 0;    // calls rejected by the open breaker
+  uint64_t shed = 0;    // calls rejected by the open breaker or by StuckKeys
   uint64_t opened = 0;  // transitions from closed to open
   uint64_t probes = 0;
   uint64_t open_ns = 0;                            // total time during which the breaker was not closed
@@ -115,6 +116,11 @@ class GuardedProvider {
   template <typename R, typename Item, typename Call>
   std::vector<R> in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
                             const Call& call);
+  // in_batches() for gets, without the keys that StuckKeys bypasses.
+  template <typename Call>
+  std::vector<GetResult> get_in_batches(std::span<const CacheKey> keys, Deadline deadline, const Call& call);
+  std::unexpected<Error> shed_stuck_key();
+  void record_get(const CacheKey& key, const GetResult& result);
   // Runs health() if the breaker is open and its pause has ended. Returns true if the breaker is closed afterwards.
   bool probe_if_due();
   // These update the counters and the breaker. A batch counts as one call.
@@ -134,6 +140,7 @@ class GuardedProvider {
   const ProviderCapabilities capabilities_;
   const GuardConfig config_;
   const bool in_process_;
+  StuckKeys stuck_keys_;
 
   std::atomic<BreakerState> state_{BreakerState::closed};
   std::atomic<uint64_t> calls_{0};

@@ -11,10 +11,24 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kMaxUpdatedEntries = 1'000;  // per listing; bounds the time that a write spends on encoding
+// A listing is dropped whenever it grows to a multiple of this. Otherwise an import into one directory would take
+// quadratic time for a listing that is never read.
+constexpr size_t kDropEveryEntries = 1'000;
 
 FileInfo object_store_directory(PathView path) {
   return {.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
+}
+
+// Keeps the order of sort_entries(), and replaces an entry of the same name and kind.
+void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
+  const auto at = std::ranges::partition_point(entries, [&](const FileInfo& other) {
+    return other.is_dir() != entry.is_dir() ? other.is_dir() : compare_listing_names(other.name, entry.name) < 0;
+  });
+  if (at != entries.end() && at->name == entry.name) {
+    *at = std::move(entry);
+  } else {
+    entries.insert(at, std::move(entry));
+  }
 }
 
 }  // namespace
@@ -26,7 +40,6 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
   if (traits.type != "s3fs" || !is_private || path.is_root() || !mount.serves(path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
   before_ = log_.now();
-  entries_before_ = log_.applied_entries();
   if (collect()) return;
   before_ = Stamp();
   absent_at_ns_.reset();
@@ -45,7 +58,7 @@ bool ListingUpdate::collect() {
     const bool is_usable = hit && may_update(hit->envelope.info);
     const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
     if (!view) {
-      if (absent_at_ns_) listings_.push_back({dir, child, {}, *absent_at_ns_});  // the mutation creates `dir`
+      if (absent_at_ns_) listings_.push_back({dir, child, {}, {}, *absent_at_ns_});  // the mutation creates `dir`
       continue;
     }
     const int64_t time_ns = hit->envelope.info.filled_at_ns;
@@ -54,7 +67,7 @@ bool ListingUpdate::collect() {
     had_parent_ = child == path_ || (entry && child == path_.parent());
     was_file_ = child == path_ && entry && !entry->is_dir();
     absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
-    if (view->size() < kMaxUpdatedEntries) listings_.push_back({dir, child, view->entries(), time_ns});
+    if (entry || (view->size() + 1) % kDropEveryEntries != 0) listings_.push_back({dir, child, hit, entry, time_ns});
   }
   return true;
 }
@@ -63,27 +76,36 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
   return !mount_.is_due_for_revalidation(listing.filled_at_ns) && listing.stamp >= log_.last_gap_or_foreign_mark();
 }
 
-// Without a gap, the view has counted every entry up to `commit`, and two of them belong to this mutation.
-bool ListingUpdate::was_alone(Stamp commit) const {
-  return before_.epoch != 0 && commit.epoch == before_.epoch && log_.applied_entries() == entries_before_ + 2 &&
-         log_.last_gap_or_foreign_mark() <= before_.position;
+// The commit of this mutation is one change of the listing, and the view has applied all entries up to it. A mutation
+// that commits later invalidates the new copy as usual.
+bool ListingUpdate::was_alone_in(PathView dir) const {
+  const MountPath target(mount_, dir);
+  if (log_.changed_twice_since(mount_.identity()->object_id(target.at.path, ObjectKind::listing), before_.position))
+    return false;
+  if (dir != path_ && target.at.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
+  return target.at.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
 }
 
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
-  if (!was_alone(commit) || mount_.root_moved()) return false;
+  if (before_.epoch == 0 || commit.epoch != before_.epoch || mount_.root_moved()) return false;
+  if (log_.last_gap_or_foreign_mark() > before_.position) return false;
   if (!listings_.empty() && listings_.back().child == path_) {
     // The store may now have both a file and a directory of this name.
-    std::vector<FileInfo>& siblings = listings_.back().entries;
-    const auto old = std::ranges::find(siblings, entry.name, &FileInfo::name);
-    if (old != siblings.end() && old->kind != entry.kind) return false;
+    const std::optional<FileInfo>& old = listings_.back().old_entry;
+    if (old && old->kind != entry.kind) return false;
   }
-  for (Listing& listing : listings_) {
+  for (const Listing& listing : listings_) {
+    if (!was_alone_in(listing.dir)) continue;
     RAGFS_PAUSE_POINT("listing_update.before_store");
-    std::erase_if(listing.entries, [&](const FileInfo& old) { return old.name == listing.child.name(); });
-    listing.entries.push_back(listing.child == path_ ? entry : object_store_directory(listing.child));
-    normalize_listing(listing.entries);
     const MountPath dir(mount_, listing.dir);
-    domain_.fills().store_listing(ctx, mount_, dir, {commit, listing.time_ns}, listing.entries);
+    if (listing.old_entry && listing.child != path_) {
+      domain_.fills().restamp_listing(ctx, mount_, dir, commit, *listing.cached);
+      continue;
+    }
+    std::vector<FileInfo> entries;
+    if (listing.cached) entries = ListingView::parse(listing.cached->envelope.payload)->entries();
+    insert_sorted(entries, listing.child == path_ ? entry : object_store_directory(listing.child));
+    domain_.fills().store_listing(ctx, mount_, dir, {commit, listing.time_ns}, entries);
   }
   return true;
 }
@@ -100,7 +122,7 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 }
 
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
-  if (!store_ancestors(ctx, object_store_directory(path_), commit)) return;
+  if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With Context::expects_absent, the backend has not looked for keys below the path.
   domain_.fills().store_listing(ctx, mount_, MountPath(mount_, path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
 }

@@ -1,8 +1,8 @@
 // ListingUpdate: keeps the cached listings above a path valid while one mutation writes that file or directory in S3.
 //
 // The mutation invalidates the listings of all ancestors. This object copies the valid ones before the intent, adds the
-// new entries, and stores the results with the stamp of the commit. It does so only if the intent and the commit are
-// the only new entries of the log. A listing keeps its age, so outside changes are noticed as early as without it.
+// new entries, and stores the results with the stamp of the commit. It skips a listing that another mutation has
+// changed in the meantime. A listing keeps its age, so outside changes are noticed as early as without it.
 //
 // A listing from before another node's mark is not updated. That node may take over this one's cache directory, and
 // would then trust the new stamp. Only a provider in this process is used, because the lookups must not block.
@@ -37,16 +37,17 @@ class ListingUpdate {
  private:
   struct Listing {
     PathView dir;
-    PathView child;  // the entry of `dir` that is the path or contains it
-    std::vector<FileInfo> entries;
+    PathView child;                     // the entry of `dir` that is the path or contains it
+    std::optional<CacheHit> cached;     // empty if the mutation creates `dir`
+    std::optional<FileInfo> old_entry;  // of `child`
     int64_t time_ns;
   };
 
   // False if a listing shows that an ancestor is not a directory, or if a name is not listed like others.
   bool collect();
   bool may_update(const EnvelopeInfo& listing) const;
-  // True if the intent and the commit of this mutation are the only entries of the log since the constructor.
-  bool was_alone(Stamp commit) const;
+  // True if only this mutation has changed the listing of `dir` since the constructor.
+  bool was_alone_in(PathView dir) const;
   // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
   bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
 
@@ -54,7 +55,6 @@ class ListingUpdate {
   CoherenceDomain& domain_;
   const PathView path_;
   const LogView& log_;
-  uint64_t entries_before_ = 0;          // LogView::applied_entries() before the listings were copied
   Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
   std::vector<Listing> listings_;        // from the root downward
   std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors

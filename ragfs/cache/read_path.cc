@@ -12,6 +12,8 @@
 namespace ragfs {
 namespace {
 
+constexpr int64_t kResponseTimeoutMs = 3'000;
+
 // Both return the data, and store the metadata unless `meta` is nullptr.
 std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileMeta* meta) {
   if (!hit) return std::nullopt;
@@ -46,7 +48,10 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
   } else {
-    if (!data) data = data_of_hit(find_file(ctx, target), meta);
+    if (!data) {
+      if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
+      data = data_of_hit(find_file(ctx, target), meta);
+    }
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
       if (ReadAfterStat::stat_has_waited()) target.at.waited_for_backend = true;
@@ -94,6 +99,19 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, F
   Result<FileContent> content = fills_.read_file(ctx, mount_, target);
   if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
   return data_of_file(std::move(content), meta);
+}
+
+Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& target) {
+  if (!is_remote(mount_.backend().traits()) || ctx.bypass_cache || !mount_.serves(target.path)) return {};
+  if (target.at.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
+  Context bounded = ctx;
+  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
+  // Any answer is enough, but the root needs no request.
+  const auto version =
+      mount_.backend().version(bounded, target.path.is_root() ? PathView::from_normal("/probe") : target.path);
+  if (version || version.error().code != ErrorCode::timeout) return {};
+  return fail(ErrorCode::timeout,
+              "the backend does not respond, so cached content cannot be confirmed: " + version.error().message);
 }
 
 // --- Lookups ---
@@ -221,6 +239,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
     mount_.counters().add(CacheCounter::bypass);
     return fills_.read_dir(ctx, mount_, target);
   }
+  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
   mount_.track_read(path, ObjectKind::listing);
   if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
     if (const auto view = ListingView::parse(hit->envelope.payload)) {
@@ -274,6 +293,7 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
+  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
   CachedStat cached = stat_from_cache(ctx, target);
   if (!cached) return load_stat(ctx, path);
   if (!*cached || !ReadAfterStat::absorb_stat(target.at.waited_for_backend)) count_stat_hit(target);
@@ -299,6 +319,7 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     return true;
   }
   const MountPath target(mount_, path);
+  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
   CachedStat cached = stat_from_cache(ctx, target);
   mount_.counters().add(cached && !target.at.waited_for_backend ? CacheCounter::stat_hit : CacheCounter::stat_miss);
   if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, MountPath(mount_, path));

@@ -45,6 +45,11 @@ class ReadPath {
   bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   Result<bool> exists(const Context& ctx, PathView path);
 
+  // Fails with timeout if neither the epoch record nor another small request gets an answer. A read would otherwise
+  // wait for the backend's much longer timeouts. Sends no request of its own while the record is read in time.
+  Result<void> check_responsive(const Context& ctx, const MountPath& target);
+  Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, MountPath(mount_, PathView())); }
+
   // The remaining methods are the steps of those calls, for batches, walks and warm-up.
 
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns

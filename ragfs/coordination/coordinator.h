@@ -96,6 +96,8 @@ class Coordinator {
   // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
   void set_unwatched(std::string reason);
   CoordinationStatus status() const;
+  // True if a read of the epoch record has timed out or is taking unusually long, so that the backend may hang.
+  bool is_record_overdue() const;
   // For a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may be
   // called. The destructor then frees nothing.
   void abandon_in_child() noexcept;

@@ -27,6 +27,8 @@ class EpochStore {
   // Replaces the record if it has `version`, or creates it if that is "". Returns false if the condition failed.
   // Errors: not_supported (no conditional writes), permission_denied, read_only; after others, read the record again.
   virtual Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) = 0;
+  // Names another tree that contains this one and has its own record. Returns "" if none was found.
+  virtual std::string find_enclosing_tree(Deadline /*deadline*/) { return ""; }
 };
 
 }  // namespace ragfs

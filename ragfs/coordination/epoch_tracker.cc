@@ -9,6 +9,7 @@ namespace {
 constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
 // A reader revalidates instead of waiting longer for another thread, which may be a writer in a pending epoch.
 constexpr int64_t kReaderGateTimeoutMs = 250;
+constexpr int64_t kOverdueMs = 200;  // has passed when a reader gives up at the gate
 // Includes the attempts to open a log and to change the record.
 constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
 
@@ -40,7 +41,9 @@ void EpochTracker::renew_in_background() {
 Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_ns, const LogSession* failed,
                                                                     Deadline deadline) {
   Result<std::shared_ptr<LogSession>> result;
+  const bool must_acquire = source_->note_write();
   const auto current_suffices = [&] {
+    if (must_acquire) return false;
     result = follower_.session();
     const LogSession* const session = result->get();
     return session != nullptr && session != failed && session->grant.may_write && session->epoch_lease_until_ns > at_ns;
@@ -60,7 +63,10 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
 
 Result<std::shared_ptr<LogSession>> EpochTracker::acquire(LogNeed need, uint64_t failed, Deadline timeout,
                                                           Deadline deadline) {
+  if (overdue_at_ns_ == INT64_MAX) overdue_at_ns_ = Deadline::in_ms(kOverdueMs).at_monotonic_ns();
   Result<LogGrant> grant = source_->acquire(need, failed, Deadline::earlier(timeout, deadline));
+  if (grant || grant.error().code != ErrorCode::timeout) overdue_at_ns_ = INT64_MAX;
+  renews_soon_ = grant && grant->renews_soon;
   if (grant) return follower_.adopt(*std::move(grant));
   if (!caller_gave_up(deadline)) follower_.note_source_failure(grant.error());
   return std::unexpected(std::move(grant).error());

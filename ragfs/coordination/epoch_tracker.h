@@ -4,6 +4,7 @@
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
+#include <atomic>
 #include <memory>
 
 #include "ragfs/coordination/log_follower.h"
@@ -26,6 +27,10 @@ class EpochTracker {
   // has just failed, or nullptr; it is returned only if the source grants that log again.
   // Errors: timeout, unavailable, the source's.
   Result<std::shared_ptr<LogSession>> session_for_write(int64_t at_ns, const LogSession* failed, Deadline deadline);
+  // True if the last request for a grant has timed out, or is taking unusually long.
+  bool is_overdue() const { return Deadline::at_ns(overdue_at_ns_.load()).expired(); }
+  // LogGrant::renews_soon of the last grant.
+  bool renews_soon() const { return renews_soon_.load(); }
 
  private:
   // Must be called inside gate_.
@@ -34,6 +39,8 @@ class EpochTracker {
   const std::unique_ptr<LogSource> source_;
   LogFollower& follower_;
   SerialGate gate_;
+  std::atomic<int64_t> overdue_at_ns_{INT64_MAX};  // on the clock of Deadline
+  std::atomic<bool> renews_soon_{false};
 };
 
 }  // namespace ragfs

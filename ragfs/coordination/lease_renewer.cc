@@ -104,6 +104,7 @@ void LeaseRenewer::tick() {
   }
   int64_t interval_ticks = !has_log || follower_.needs_epoch_record() ? kDegradedRenewalTicks : kIdleRenewalTicks;
   if (!recently_used_until_.expired()) interval_ticks = kBusyRenewalTicks;
+  if (epochs_.renews_soon()) interval_ticks = 1;
   if (is_gone || ((is_leased || !has_log) && ++ticks_since_renewal_ >= interval_ticks)) {
     ticks_since_renewal_ = 0;
     epochs_.renew_in_background();

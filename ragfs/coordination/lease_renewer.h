@@ -2,7 +2,8 @@
 //
 // An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
 // if it may be behind. The interval between its reads of the epoch record is:
-// - 1 s if the node was used during the last minute;
+// - 0.5 s while the nodes are choosing a log;
+// - otherwise 1 s if the node was used during the last minute;
 // - otherwise 5 s if it has no log, or if the log or the record has failed;
 // - otherwise 30 s. The epoch lease then lapses, and the next read or write renews it.
 // Thread safety: all methods may be called concurrently.

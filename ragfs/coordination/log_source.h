@@ -41,6 +41,7 @@ struct LogGrant {
   std::string reason;  // for the mode `revalidate`: the cause and the remedy
   // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
+  bool renews_soon = false;  // the nodes are choosing a log, so even an idle one reads the record twice a second
 };
 
 // Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.
@@ -53,6 +54,8 @@ class LogSource {
   // `failed` is the epoch whose log has just failed, or 0. With LogNeed::write, waits for a grant with `may_write`.
   // Errors: timeout, unavailable, the backend's.
   virtual Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) = 0;
+  // Reports a write. Returns true if it must call acquire() even if it has a lease. May be called from any thread.
+  virtual bool note_write() { return false; }
 };
 
 }  // namespace ragfs

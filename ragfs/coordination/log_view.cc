@@ -83,6 +83,9 @@ void LogView::reset(uint64_t epoch) {
   if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
     for (size_t index = 0; index < kRecordCount; ++index) records_[index] = 0;  // the pages are locked in memory
   }
+  if (position() != 0) {
+    for (LastChanges& changes : last_changes_) changes.previous = changes.latest = 0;
+  }
   epoch_ = epoch;
   position_ = 0;
   floor_ = kNoPosition;
@@ -98,19 +101,16 @@ void LogView::reset(uint64_t epoch) {
 void LogView::apply(const LogReply& reply) {
   const uint64_t applied = position();
   if (reply.head <= applied) return;
-  uint64_t new_entries = 0;
   if (reply.gap) {
     apply_gap(reply);
   } else {
     for (const LogEntry& entry : reply.entries) {
       if (entry.position <= applied) continue;
       apply_entry(entry);
-      ++new_entries;
     }
   }
   publish_summaries();
   position_.store(reply.head, std::memory_order_release);
-  applied_entries_.fetch_add(new_entries, std::memory_order_release);
 }
 
 void LogView::apply_entry(const LogEntry& entry) {
@@ -146,6 +146,9 @@ void LogView::apply_gap(const LogReply& reply) {
 }
 
 void LogView::raise_record(ObjectId object, uint64_t position, uint64_t tag) {
+  if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
+    changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
+  }
   std::atomic<uint64_t>& record = records_[record_index(object)];
   const uint64_t old = record.load(std::memory_order_relaxed);
   if (old >> kRecordPositionShift >= position) return;

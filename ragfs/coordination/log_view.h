@@ -48,8 +48,11 @@ class LogView {
   bool subtrees_changed_since(Stamp stamp) const noexcept;
   // The position of the last applied entry, or 0 after reset().
   uint64_t position() const noexcept { return position_.load(std::memory_order_acquire); }
-  // The number of entries applied so far, in all epochs. It is published after their effects, and omits those in a gap.
-  uint64_t applied_entries() const noexcept { return applied_entries_.load(std::memory_order_acquire); }
+  // False if at most one entry after `position` has changed the record of `object`. A collision may also yield true.
+  // The caller checks the epoch and the floor afterwards.
+  bool changed_twice_since(ObjectId object, uint64_t position) const noexcept {
+    return last_changes_[object / 2 % kLastChanges].previous.load(std::memory_order_acquire) > position;
+  }
   // The position of the last gap, or of the last mark of another node. Some node may doubt the entries below it,
   // although check() accepts them here.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
@@ -80,6 +83,12 @@ class LogView {
     uint64_t highest_record = 0;
     size_t open_objects = 0;
   };
+  // The positions of the last two entries that changed one of the objects which share this slot.
+  struct LastChanges {
+    uint64_t latest = 0;
+    std::atomic<uint64_t> previous{0};
+  };
+  static constexpr size_t kLastChanges = 4'096;
   struct Watch {
     uint64_t intent_id;
     std::vector<ObjectId> covering;  // sorted
@@ -102,10 +111,10 @@ class LogView {
   std::atomic<uint64_t> epoch_{0};
   std::atomic<uint64_t> position_{0};
   std::atomic<uint64_t> floor_{kNoPosition};
-  std::atomic<uint64_t> applied_entries_{0};
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};  // by kind: the lowest safe stamp
 
+  std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
   std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_

@@ -37,7 +37,8 @@ TEST_F(LogViewTest, CountsEachEntryOnceAndNotesGapsAndForeignMarks) {
   view.apply({.head = 30, .entries = {first, {commit, 1, {kFile}, 0, 30}}});
   view.expect_mark(2, false);
   append(mark, 2, {kFile});
-  EXPECT_EQ(view.applied_entries(), 3U);
+  EXPECT_TRUE(view.changed_twice_since(kFile, 29));
+  EXPECT_FALSE(view.changed_twice_since(kFile, 30));
   EXPECT_EQ(view.last_gap_or_foreign_mark(), 10U);
   append(mark, 3, {kFile});
   EXPECT_EQ(view.last_gap_or_foreign_mark(), 32U);

@@ -88,10 +88,16 @@ class ModeLog {
  public:
   ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
 
-  void start() { is_started_ = true; }
+  // `is_quiet`: a working mode is logged only after a warning.
+  void start(bool is_quiet) {
+    is_quiet_ = is_quiet;
+    is_started_ = true;
+  }
   void write(const CoordinationStatus& status) {
     if (!is_started_) return;
     const bool revalidates = status.mode == CoordinationMode::revalidate;
+    if (revalidates) is_quiet_ = false;
+    if (is_quiet_) return;
     log_->write_rate_limited(
         revalidates ? LogLevel::warn : LogLevel::info,
         fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
@@ -102,11 +108,13 @@ class ModeLog {
   const std::shared_ptr<Log> log_;
   const std::string mount_;
   std::atomic<bool> is_started_{false};
+  std::atomic<bool> is_quiet_{false};
 };
 
-// The first scan of a large local tree is no reason for a warning.
+// The first scan of a large local tree is no reason for a warning. Nor is a tree that was never written.
 bool needs_warning(const CoordinationStatus& status) {
-  return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned");
+  return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned") &&
+         !status.reason.contains("no epoch record yet");
 }
 
 // Adds the statistics of single-flight reads and of provider calls.
@@ -252,7 +260,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
           local_root_of(*plan.tree.backend)->path(), plan.tree.backend->traits().identity);
     });
   }
-  mode_log->start();
+  mode_log->start(/*is_quiet=*/!plan.tree.config.watch);
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
   if (!on_) cache.set_enabled(false);
@@ -262,7 +270,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
 MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   const uint64_t root_changes = root == nullptr ? 0 : root->changes();
   if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
-  auto source = make_log_source(plan.tree, config_.cache);
+  auto source = make_log_source(plan.tree, config_.cache, log_);
   MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
   if (root_changes > 0) {
@@ -282,7 +290,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, s
       .config = mount_config(mount, path),
       .watches = local_root_of(*mount.backend) != nullptr && mount.config->watch};
   if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());
-  auto source = make_log_source(plan.tree, config_.cache);
+  auto source = make_log_source(plan.tree, config_.cache, log_);
   if (!source) return std::unexpected(std::move(source.error()));
   MountCache parts = open_mount(plan, *std::move(source));
   cached = plan.config.enabled && process()->caches() && !closed_;

@@ -1,14 +1,19 @@
 #include "ragfs/runtime/log_sources.h"
 
+#include <fmt/format.h>
+
 #include <filesystem>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/log_value.h"
 #include "ragfs/coordination/epoch/record_log_source.h"
 #include "ragfs/coordination/redis/redis_log.h"
+#include "ragfs/json/json.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs {
@@ -68,13 +73,19 @@ Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_
 
 }  // namespace
 
-Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache) {
+Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache,
+                                                   std::shared_ptr<Log> log) {
   const FileSystemTraits& traits = tree.backend->traits();
   if (traits.process_local || traits.identity.empty()) return nullptr;
   RecordLogOptions options{.store = std::dynamic_pointer_cast<EpochStore>(tree.backend),
                            .tree = host_tree_of(tree.config, traits.identity),
                            .read_lease_ms = cache.coordination.read_lease_ms,
-                           .single_host = cache.coordination.single_host};
+                           .single_host = cache.coordination.single_host,
+                           .is_short_lived = !tree.config.watch};
+  options.warn = [log = std::move(log), mount = tree.config.path](std::string_view reason) {
+    log->write(LogLevel::warn, fmt::format("action=unannounced_writes mount={} reason={}", log_value(mount),
+                                           dump(Json(std::string(reason)))));
+  };
   if (options.store == nullptr || !options.store->has_epoch_record()) {
     return make_host_log_source(std::move(options.tree));
   }

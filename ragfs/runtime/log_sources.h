@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/base/log.h"
 #include "ragfs/config.h"
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/error.h"
@@ -20,7 +21,9 @@ struct MountedTree {
 };
 
 // Returns nullptr if no other process can reach the tree. Sends no request.
+// `log` receives a warning if writes cannot be announced to all hosts.
 // Errors: config, for the Redis settings.
-Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache);
+Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache,
+                                                   std::shared_ptr<Log> log);
 
 }  // namespace ragfs

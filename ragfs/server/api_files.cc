@@ -161,13 +161,30 @@ HttpResponse read_part(Services& services, const Call& call, const ReadRequest& 
   return response;
 }
 
+// Like read_tagged(). Most files are small, so it tries the read first if asking for the size would be a round trip.
+Result<TaggedFile> read_for_request(Services& services, const Call& call, const ReadRequest& request) {
+  FileSystem& fs = services.fs();
+  const bool wants_all =
+      call.request.method == "GET" && request.range == nullptr && request.span.offset == 0 && !request.span.size;
+  if (wants_all && services.instance.is_remote(request.path) && !fs.try_stat(call.context, request.path)) {
+    Context bounded = call.context;
+    bounded.max_listing_entries /*F*/ = kMaxHashedBytes;
+    const Result<Bytes> content = fs.read(bounded, request.path, 0, 0);
+    if (!content && content.error().code != ErrorCode::too_large) return std::unexpected(content.error());
+    if (content && content->size() <= kMaxHashedBytes) {
+      return TaggedFile{{.size = content->size()}, content_etag(content->view()), *content};
+    }
+  }
+  return read_tagged(fs, call.context, request.path);
+}
+
 // A file of up to kMaxHashedBytes is read whole and its ETag is a content hash. A larger one is tagged by its version.
 HttpResponse read_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request) return error_reply(request.error());
   if (services.instance.is_control(request->path)) return read_control_file(services, call, *request);
   const ReadAfterStat counts_once;
-  auto file = read_tagged(services.fs(), call.context, request->path);
+  auto file = read_for_request(services, call, *request);
   if (!file) return error_reply(file.error());
   if (file->info.is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});
   HttpResponse response = begin_read(*request, file->etag, file->info.size);

@@ -70,6 +70,14 @@ class EpochPolicy : public ::testing::Test {
     clock.advance_ms(kLeaseMs);
     return renew(source);
   }
+  // Lets the background threads of `nodes` run, and returns the first node's last grant.
+  LogGrant run_for(int seconds, std::initializer_list<const Node*> nodes) {
+    for (int tick = 0; tick < 2 * seconds; ++tick) {
+      clock.advance_ms(500);
+      for (const Node* each : nodes) renew(*each);
+    }
+    return read(**nodes.begin());
+  }
   EpochRecord record() const { return decode_epoch_record(store->bytes).value(); }
 
   ManualClock clock{1'700'000'000 * kNsPerSec};
@@ -116,7 +124,7 @@ TEST_F(EpochPolicy, ALostLogIsReplacedAfterOneLease) {
   EXPECT_TRUE(kept.epoch == old.epoch && kept.log == old.log) << "a lost connection is not a lost log";
 
   server.cli({"FLUSHALL"});
-  EXPECT_FALSE(renew(node(host_b, &server)).may_write);
+  EXPECT_FALSE(read(node(host_b, &server)).may_write);
   EXPECT_EQ(store->swaps, 1) << "a reader that never used the log may have another Redis";
   EXPECT_FALSE(read(a, old.epoch).may_write);
   EXPECT_EQ(b->acquire(LogNeed::write, 0, Deadline::in_ms(50)).error().code, ErrorCode::timeout);
@@ -129,12 +137,11 @@ TEST_F(EpochPolicy, ALostLogIsReplacedAfterOneLease) {
   EXPECT_NE(next.epoch, old.epoch);
   EXPECT_EQ(read(a).epoch, next.epoch);
 
-  clock.advance_ms(600'000);
-  server.cli({"FLUSHALL"});
-  const LogGrant third = write(a, next.epoch).value();
-  EXPECT_EQ(third.mode, CoordinationMode::redis) << "the earlier failure is forgotten";
-  server.cli({"FLUSHALL"});
-  EXPECT_EQ(write(a, third.epoch).value().mode, CoordinationMode::revalidate);
+  for (int restart = 0; restart < 8; ++restart) {
+    const uint64_t lost = read(a).epoch;
+    server.cli({"FLUSHALL"});
+    EXPECT_EQ(write(a, lost).value().mode, CoordinationMode::redis);
+  }
 }
 
 TEST_F(EpochPolicy, WritesContinueWithoutRedisAndCachingReturns) {
@@ -157,11 +164,10 @@ TEST_F(EpochPolicy, WritesContinueWithoutRedisAndCachingReturns) {
   server.start();
   clock.advance_ms(2'000);
   EXPECT_EQ(read(a).epoch, without.epoch) << "only the background thread tries again";
-  renew(a);
-  EXPECT_EQ(settle(a).mode, CoordinationMode::redis);
+  EXPECT_EQ(run_for(6, {&a}).mode, CoordinationMode::redis);
 }
 
-TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
+TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneUntilOneHasStopped) {
   const RedisServer server;
   const RedisServer other_server;
   RecordLogOptions other_spelling = options(host_b, &server);
@@ -173,7 +179,7 @@ TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
     const LogGrant first = read(a);
     const LogGrant excluded = renew(b);
     EXPECT_TRUE(excluded.log == nullptr && !excluded.may_write && !excluded.reason.empty());
-    EXPECT_EQ(renew(a).epoch, first.epoch) << "a stranger that only reads disturbs nobody";
+    EXPECT_EQ(run_for(30, {&a, &b}).epoch, first.epoch) << "a stranger that only reads disturbs nobody";
 
     EXPECT_NE(write(b).value().log, nullptr) << "the first node might have stopped";
     EXPECT_EQ(read(a).log, nullptr);
@@ -182,12 +188,9 @@ TEST_F(EpochPolicy, WritersThatShareNoLogUseNoneAndBackOff) {
     EXPECT_EQ(write(b).value().epoch, none.epoch);
     EXPECT_TRUE(read(b).reason.ends_with(excluded.reason)) << "the precise cause is kept";
 
-    const int64_t retry_ns = (record().changed_at_unix_s + int64_t{20}) * kNsPerSec;
-    clock.advance_ns(retry_ns - clock.wall_ns() - 1);
-    EXPECT_EQ(renew(a).epoch, none.epoch);
-    clock.advance_ns(1);
-    renew(a);
-    const LogGrant retried = settle(a);
+    EXPECT_EQ(run_for(60, {&a, &b}).epoch, none.epoch) << "no write stalls while both run";
+    const LogGrant retried = run_for(9, {&a});
+    ASSERT_NE(retried.log, nullptr);
     EXPECT_EQ(retried.log->id(), first.log->id());
     EXPECT_NE(retried.epoch, first.epoch) << "the log has missed the writes in between";
     EXPECT_EQ(write(b).value().log, nullptr);
@@ -199,44 +202,56 @@ TEST_F(EpochPolicy, AReaderReplacesAnAbandonedLog) {
   const RedisServer server;
   EXPECT_EQ(read(node(host_a)).mode, CoordinationMode::host);
   const Node rebooted = node(host_b, &server);
-  EXPECT_EQ(renew(rebooted).log, nullptr);
-  clock.advance_ms(20'000);
   EXPECT_EQ(read(rebooted).log, nullptr);
   EXPECT_EQ(store->swaps, 1) << "only the background thread replaces it";
-  renew(rebooted);
-  EXPECT_EQ(settle(rebooted).mode, CoordinationMode::redis);
+  EXPECT_EQ(run_for(8, {&rebooted}).mode, CoordinationMode::redis);
 
   server.cli({"FLUSHALL"});
-  const Node restarted = node(host_b, &server);
+  const EpochRecord before = record();
   const Node without_redis = node(host_a);
-  renew(without_redis);
-  renew(restarted);
-  clock.advance_ms(20'000);
-  renew(without_redis);
-  EXPECT_FALSE(record().pending) << "a misconfigured reader does not disturb the users of a Redis";
-  renew(restarted);
-  EXPECT_EQ(settle(restarted).mode, CoordinationMode::redis);
+  run_for(30, {&without_redis});
+  EXPECT_EQ(record(), before) << "a misconfigured reader does not disturb the users of a Redis";
+  const Node restarted = node(host_b, &server);
+  EXPECT_EQ(run_for(8, {&restarted}).mode, CoordinationMode::redis);
   EXPECT_EQ(record().failures, 0U) << "a restart is no failure";
 }
 
-TEST_F(EpochPolicy, AReaderDisturbsALiveWriterOnlyOncePerStart) {
+TEST_F(EpochPolicy, AReaderLeavesALogAloneUntilItsLastUserHasStopped) {
   const Node writer = node(host_a);
-  EXPECT_EQ(read(writer).mode, CoordinationMode::host);
-  const auto takes_over = [&](const Node& reader) {
-    renew(reader);
-    clock.advance_ms(20'000);
-    renew(reader);
-    return record().pending && settle(reader).mode == CoordinationMode::host;
-  };
   const Node reader = node(host_b);
-  EXPECT_TRUE(takes_over(reader));
-  EXPECT_EQ(write(writer).value().mode, CoordinationMode::host);
-  EXPECT_FALSE(takes_over(reader));
-  EXPECT_TRUE(takes_over(node(host_b))) << "a restarted node does not wait until the failure is forgotten";
-  clock.advance_ms(600'000);
-  EXPECT_EQ(write(writer).value().mode, CoordinationMode::host);
-  clock.advance_ms(600'000);
-  EXPECT_FALSE(takes_over(reader));
+  const LogGrant first = write(writer).value();
+  EXPECT_EQ(run_for(700, {&writer, &reader}).epoch, first.epoch);
+  EXPECT_TRUE(renew(writer).renews_soon) << "it must answer in time, even while it is idle";
+  EXPECT_EQ(run_for(9, {&reader}).mode, CoordinationMode::host);
+}
+
+TEST_F(EpochPolicy, HitsReturnSoonAfterEachMisconfiguredCommand) {
+  RecordLogOptions command = options(host_b);
+  command.is_short_lived = true;
+  ++command.tree.tree_hash;
+  renew(make_record_log_source(command));
+  EXPECT_EQ(store->swaps, 0) << "a command that only reads creates nothing";
+  const Node server = node(host_a);
+  for (int round = 0; round < 10; ++round) {
+    ASSERT_TRUE(write(make_record_log_source(command)));
+    ASSERT_TRUE(round < 3 || write(server).has_value());
+    EXPECT_EQ(run_for(9, {&server}).mode, CoordinationMode::host) << round;
+  }
+  const uint64_t epoch = write(make_record_log_source(command)).value().epoch;
+  for (int round = 0; round < 10; ++round) {
+    EXPECT_EQ(run_for(4, {&server}).epoch, epoch) << "frequent commands stall no further write";
+    ASSERT_TRUE(make_record_log_source(command)->acquire(LogNeed::write, 0, soon()));
+  }
+}
+
+TEST_F(EpochPolicy, AWriterWhoseRedisIsDownIsNotStalledAgain) {
+  RedisServer server;
+  const Node cut_off = node(host_a, &server);
+  const Node other = node(host_b);
+  const uint64_t lost = read(cut_off).epoch;
+  server.kill();
+  const uint64_t none = write(cut_off, lost).value().epoch;
+  EXPECT_EQ(run_for(30, {&other, &cut_off}).epoch, none);
 }
 
 TEST_F(EpochPolicy, ANewReadLeaseIsProposedOnce) {

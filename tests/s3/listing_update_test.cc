@@ -132,7 +132,7 @@ INSTANTIATE_TEST_SUITE_P(Logs, S3ListingUpdatesByLog, ::testing::Values("ring", 
                          [](const auto& info) { return info.param; });
 
 // Our read lease never ends here, so with Redis, our intent may be what reveals their write.
-TEST_P(S3ListingUpdatesByLog, NeedALogWithoutOtherEntries) {
+TEST_P(S3ListingUpdatesByLog, SkipAListingThatAnotherNodeHasChanged) {
   lease_clock = &clock;
   ours = open_node();
   write(*ours, "/d/f");

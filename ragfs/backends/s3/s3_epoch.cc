@@ -35,4 +35,21 @@ Result<bool> S3FileSystem::swap_epoch(std::string_view version, std::string_view
   return std::unexpected(written.error());
 }
 
+std::string S3FileSystem::find_enclosing_tree(Deadline deadline) {
+  const std::string& base = codec_.base();
+  std::vector<std::string> prefixes;
+  for (size_t size = 0; size < base.size(); ++size) {
+    if (size == 0 || base[size - 1] == '/') prefixes.push_back(base.substr(0, size));
+  }
+  std::string found;
+  bucket_.send_all(
+      Context{.deadline = deadline}, prefixes.size(),
+      [&](size_t i) { return Bucket::get_request(prefixes[i] + std::string(kEpochRecordName), 0, 0); },
+      [&](size_t i, Result<S3Response> response) {
+        if (response && response->ok())
+          found = fmt::format("s3://{}/{}", bucket_.endpoint().config.bucket, prefixes[i]);
+      });
+  return found;
+}
+
 }  // namespace ragfs::s3

@@ -95,6 +95,7 @@ class S3FileSystem final : public FileSystem, public EpochStore, public KeyListe
   bool has_epoch_record() const override { return true; }
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+  std::string find_enclosing_tree(Deadline deadline) override;
 
   Result<std::string> key_of(PathView path) const override;
   Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override;

@@ -110,8 +110,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
-      // The leader was interrupted, or had a lower Context::max_listing_entries.
-      const bool wants_all = kind == ObjectKind::listing && ctx.max_listing_entries == UINT32_MAX;
+      // The leader was interrupted, or its Context had a lower limit on the size.
+      const bool wants_all = kind == ObjectKind::file || ctx.max_listing_entries == UINT32_MAX;
       const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
                                                   (wants_all && result.error().code == ErrorCode::too_large));
       ticket.aliased = entry.flight->aliased();
@@ -325,6 +325,13 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
   const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
+}
+
+void FillCoordinator::restamp_listing(const Context& ctx, const MountState& mount, const MountPath& target, Stamp stamp,
+                                      const CacheHit& listing) {
+  store(target.at, ObjectKind::listing, {stamp, listing.envelope.info.filled_at_ns}, listing.meta(),
+        listing.envelope.payload, {.preferred = mount.policy().cache_policy(target.path, CacheOp::list, ctx).preferred},
+        ctx.deadline);
 }
 
 void FillCoordinator::store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms) {

@@ -89,6 +89,9 @@ class FillCoordinator {
   // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
   void store_listing(const Context& ctx, const MountState& mount, const MountPath& target, const ReadStart& fill,
                      const std::vector<FileInfo>& entries);
+  // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
+  void restamp_listing(const Context& ctx, const MountState& mount, const MountPath& target, Stamp stamp,
+                       const CacheHit& listing);
 
  private:
   struct ReleaseDirectRead {

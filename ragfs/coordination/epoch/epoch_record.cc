@@ -13,6 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, 3> kLogKindNames = {"none", "host", "redis"};
+constexpr uint32_t kChallengedBit = 256;  // in FAILURES, where version 0.2.0 accepts it
 
 std::string_view take_record_field(std::string_view& rest) {
   const std::string_view field = rest.substr(0, rest.find(' '));
@@ -32,10 +33,10 @@ Number take_record_number(std::string_view& rest, int base) {
 }  // namespace
 
 std::string encode_epoch_record(const EpochRecord& record) {
-  const std::string fields = fmt::format("ragfs-epoch 1 {:016x} {} {:016x} {} {} {} {} {} ", record.epoch,
-                                         record.pending ? "pending" : "active", record.tree_hash,
-                                         kLogKindNames[std::to_underlying(record.log)], record.log_id,
-                                         record.read_lease_ms, record.failures, record.changed_at_unix_s);
+  const std::string fields = fmt::format(
+      "ragfs-epoch 1 {:016x} {} {:016x} {} {} {} {} {} ", record.epoch, record.pending ? "pending" : "active",
+      record.tree_hash, kLogKindNames[std::to_underlying(record.log)], record.log_id, record.read_lease_ms,
+      record.failures | (record.challenged ? kChallengedBit : 0), record.changed_at_unix_s);
   return fmt::format("{}{:016x}\n", fields, hash64(fields));
 }
 
@@ -54,6 +55,8 @@ std::optional<EpochRecord> decode_epoch_record(std::string_view bytes) {
   record.log_id = take_record_field(rest);
   record.read_lease_ms = take_record_number<uint32_t>(rest, 10);
   record.failures = take_record_number<uint32_t>(rest, 10);
+  record.challenged = (record.failures & kChallengedBit) != 0;
+  record.failures &= ~kChallengedBit;
   record.changed_at_unix_s = take_record_number<uint32_t>(rest, 10);
   const bool is_printable = std::ranges::all_of(record.log_id, [](char c) { return c > ' ' && c <= '~'; });
   if (record.log_id.empty() || !is_printable || record.read_lease_ms > kMaxReadLeaseMs) return std::nullopt;

@@ -5,7 +5,7 @@
 //   ragfs-epoch 1 EPOCH pending|active TREE host|redis|none LOG_ID READ_LEASE_MS FAILURES CHANGED_AT_UNIX_S CHECKSUM
 //
 // 1 is the version; change it with the format. EPOCH, TREE and CHECKSUM have 16 hexadecimal digits. CHECKSUM is the
-// XXH3-64 of all bytes before it.
+// XXH3-64 of all bytes before it. A challenge adds 256 to FAILURES. With `none`, TREE and LOG_ID are a writer's claim.
 // Thread safety: a value type and pure functions.
 #pragma once
 
@@ -29,8 +29,9 @@ struct EpochRecord {
   LogKind log = LogKind::none;
   std::string log_id = "-";    // the Redis log's ID, the host_id(), or "-"; printable, without spaces
   uint32_t read_lease_ms = 0;  // of a Redis log; at most kMaxReadLeaseMs
-  uint32_t failures = 0;       // logs that were abandoned in quick succession; determines the backoff
+  uint32_t failures = 0;       // logs that were abandoned in quick succession; below 256
   uint32_t changed_at_unix_s = 0;
+  bool challenged = false;  // a node asks whether the log is still in use
 
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };

@@ -163,12 +163,6 @@ bool LogOpener::has_lost_log(const EpochRecord& record) const {
   return redis_.id == record.log_id && redis_.was_used && redis_.error && redis_.error->code == ErrorCode::not_found;
 }
 
-bool LogOpener::may_be_abandoned(const EpochRecord& record) const {
-  if (record.tree_hash != options_.tree.tree_hash) return false;
-  if (record.log == LogKind::host) return record.log_id != host_id_;
-  return redis_.id == record.log_id && redis_.error && redis_.error->code == ErrorCode::not_found;
-}
-
 bool LogOpener::is_redis_down(const EpochRecord& record) const {
   return redis_.id == record.log_id && redis_.error && redis_.error->code != ErrorCode::not_found;
 }

@@ -32,14 +32,11 @@ class LogOpener {
   // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and leaves
   // `record` unchanged, if that log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
-  // The next three make no request. They rely on what the last open() of `record` found.
+  // The next two make no request. They rely on what the last open() of `record` found.
   // True if this node has used the log, and its Redis no longer has it.
   bool has_lost_log(const EpochRecord& record) const;
   // True if Redis failed for any reason other than a missing log.
   bool is_redis_down(const EpochRecord& record) const;
-  // True for the log of another host, and for one that this node's Redis does not have. A reboot, a new container
-  // and a restart of Redis leave such records behind.
-  bool may_be_abandoned(const EpochRecord& record) const;
 
  private:
   // This node's state for the Redis log that a record named last.

@@ -5,12 +5,19 @@
 // - A changed record stays pending until some node has seen it for one lease. All older leases have then ended.
 // - A missing record grants no lease, so the first record can be active at once.
 //
-// The policy in propose() only avoids repeated stalls.
+// The policy in propose() only avoids repeated stalls. A new epoch stalls all writes, so a node that can wait first
+// asks whether another node still needs the present one. It does so by changing the record within its epoch, which
+// affects no lease:
+// - If the record names no log, each writer stores its own log in it as a claim. Writers with different logs keep
+//   replacing each other's claims. A claim that stays shows that they agree.
+// - If it names a log that a reader cannot use, the reader sets a challenge. Any user of that log clears it. A
+//   challenge that stays shows that the log is abandoned.
 #include "ragfs/coordination/epoch/record_log_source.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <atomic>
 #include <optional>
 #include <utility>
 
@@ -29,17 +36,36 @@ constexpr int64_t kMaxAcquireMs = 60'000;
 constexpr int kMaxSwapsPerAcquire = 16;
 constexpr int64_t kPendingPollNs = 250 * kNsPerMs;
 
-constexpr int64_t kFirstBackoffS = 5;
-constexpr int64_t kMaxBackoffS = 300;
-constexpr uint32_t kMaxFailures = 6;  // reaches kMaxBackoffS
+constexpr uint32_t kMaxFailures = 6;
 constexpr int64_t kStableLogS = 600;  // a log that has lasted this long resets the failures
-// A node that only reads replaces an abandoned log after this time. Short commands therefore never disturb others.
-constexpr int64_t kReplaceAbandonedLogNs = 20 * kNsPerSec;
+// For this long after a write or a challenge, a node expects further ones.
+constexpr int64_t kRecentNs = 300 * kNsPerSec;
+
+// How long other nodes have to object. They read the record twice a second. Together with the pending state, each wait
+// stays below 10 s.
+constexpr int64_t kChallengeWaitNs = 3'750 * kNsPerMs;
+constexpr int64_t kClaimWaitNs = 4'750 * kNsPerMs;
+constexpr int64_t kRepairedClaimWaitNs = 2'250 * kNsPerMs;  // this node's Redis was down, which was the likely cause
+constexpr int64_t kForeignClaimWaitNs = 5'750 * kNsPerMs;   // the longest, so that a claim's owner is first
 
 // The pauses before a node that can continue without a change of the record attempts one again.
 constexpr int64_t kRetrySwapNs = 1 * kNsPerSec;
 constexpr int64_t kRetryRefusedSwapNs = 60 * kNsPerSec;
-constexpr int64_t kRetryOwnLogNs = 2 * kNsPerSec;
+constexpr int64_t kRetryOwnLogNs = 750 * kNsPerMs;
+constexpr int64_t kRetryChallengeNs = 1'750 * kNsPerMs;
+constexpr int64_t kRetryClaimNs = 400 * kNsPerMs;
+
+constexpr int64_t kLongAgoNs = INT64_MIN / 2;
+
+bool name_same_log(const EpochRecord& a, const EpochRecord& b) {
+  return a.tree_hash == b.tree_hash && a.log_id == b.log_id;
+}
+
+// For a change within the epoch. A new time keeps the version of an earlier record from returning.
+EpochRecord amended(EpochRecord record) {
+  ++record.changed_at_unix_s;
+  return record;
+}
 
 bool is_refusal(const Error& error) {
   return error.code == ErrorCode::not_supported || error.code == ErrorCode::permission_denied ||
@@ -52,7 +78,9 @@ class RecordLogSource final : public LogSource {
 
   Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline deadline) override {
     deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxAcquireMs));
+    if (need == LogNeed::write) note_write();
     bool swap_failed = false;
+    has_amended_ = false;
     for (int swaps = 0;;) {
       if (Result<void> read = read_record(deadline); !read) return std::unexpected(std::move(read.error()));
       Result<LogGrant> grant = make_grant(need, std::exchange(failed, 0), deadline);
@@ -72,9 +100,17 @@ class RecordLogSource final : public LogSource {
       if (grant->log == nullptr && grant->may_write && (seen_.version.empty() || options_.single_host)) {
         grant->lock_log = logs_.open_lock_log(deadline);
       }
-      if (!is_blocked) return grant;
+      if (!is_blocked) {
+        warn_if_unannounced(deadline);
+        grant->renews_soon = is_unsettled();
+        return grant;
+      }
       if (Result<void> waited = wait_while_pending(deadline); !waited) return std::unexpected(waited.error());
     }
+  }
+
+  bool note_write() override {
+    return written_at_ns_.exchange(now_ns(), std::memory_order_relaxed) == kLongAgoNs && options_.is_short_lived;
   }
 
  private:
@@ -89,6 +125,34 @@ class RecordLogSource final : public LogSource {
 
   int64_t now_ns() const { return options_.clock->monotonic_ns(); }
   int64_t now_unix_s() const { return options_.clock->wall_ns() / kNsPerSec; }
+  bool is_writer() const { return now_ns() < written_at_ns_.load(std::memory_order_relaxed) + kRecentNs; }
+  bool is_unchanged_for(int64_t ns) const { return now_ns() >= seen_.first_seen_ns + ns; }
+  // True while this node may have to answer or complete a change of the record.
+  bool is_unsettled() const {
+    if (!seen_.record || now_ns() + kRetrySwapNs < next_swap_ns_) return false;
+    return seen_.record->pending || seen_.record->log == LogKind::none || now_ns() < contested_at_ns_ + kRecentNs;
+  }
+
+  void warn_if_unannounced(Deadline deadline) {
+    constexpr std::string_view kEffect = "may serve old content for up to their revalidate_ms";
+    if (!options_.warn) return;
+    if (seen_.denial && is_writer() && !options_.single_host && !std::exchange(has_warned_of_denial_, true)) {
+      options_.warn(
+          fmt::format("the epoch record cannot be read ({}), so other hosts {}. Allow these credentials to "
+                      "read and write it, or set cache.shared: true on those hosts",
+                      seen_.denial->message, kEffect));
+    }
+    if (has_checked_nesting_ || (options_.is_short_lived && !is_writer())) return;
+    has_checked_nesting_ = true;
+    const std::string outer =
+        options_.store->find_enclosing_tree(Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs)));
+    if (outer.empty()) return;
+    options_.warn(
+        fmt::format("this prefix is inside the tree {}, which has its own epoch record. After a write through "
+                    "one of them, hosts that mount the other {}. Mount the same prefix everywhere, or set "
+                    "cache.shared: true",
+                    outer, kEffect));
+  }
 
   Result<void> read_record(Deadline deadline) {
     const int64_t sent_ns = now_ns();
@@ -103,11 +167,14 @@ class RecordLogSource final : public LogSource {
     }
     std::optional<EpochRecord> record = decode_epoch_record(stored->bytes);
     const bool is_same = stored->version == seen_.version && record == seen_.record;
+    if (!record || !seen_.record || record->epoch != seen_.record->epoch || !name_same_log(*record, *seen_.record)) {
+      claim_seen_ns_ = now_ns();
+    }
+    if (record && record->challenged) contested_at_ns_ = now_ns();
     seen_ = {.version = std::move(stored->version),
              .record = std::move(record),
              .sent_ns = sent_ns,
              .first_seen_ns = is_same ? seen_.first_seen_ns : now_ns()};
-    if (seen_.record && seen_.record->epoch == takeover_epoch_) has_taken_over_ = true;
     has_seen_record_ = has_seen_record_ || !seen_.version.empty();
     return {};
   }
@@ -132,11 +199,16 @@ class RecordLogSource final : public LogSource {
     } else {
       grant = logs_.open(*record, need, failed, deadline);
     }
+    if (grant && grant->log != nullptr) {
+      has_used_log_ = true;
+      own_log_failed_ = false;
+    }
     if (grant) grant->valid_until_ns = seen_.sent_ns + (has_lease ? kHeldEpochLeaseNs : 0);
     return grant;
   }
 
   std::string describe_missing_record() const {
+    if (!seen_.denial && swap_error_.empty()) return "the backend has no epoch record yet. The first write creates it";
     const std::string cause =
         seen_.denial ? "cannot be read: " + seen_.denial->message : "is missing and cannot be created: " + swap_error_;
     return fmt::format(
@@ -146,7 +218,7 @@ class RecordLogSource final : public LogSource {
 
   // Returns the record that should replace the one that was read, if any.
   std::optional<EpochRecord> propose(const LogGrant& grant, LogNeed need, Deadline deadline) {
-    if (seen_.denial) return std::nullopt;
+    if (seen_.denial || (options_.is_short_lived && !is_writer())) return std::nullopt;
     if (seen_.version.empty()) {
       EpochRecord first = new_record(/*failures=*/0);
       first.pending = has_seen_record_;  // leases on a deleted record may still be running
@@ -161,41 +233,79 @@ class RecordLogSource final : public LogSource {
       active.pending = false;
       return active;
     }
-    if (grant.may_write) return need == LogNeed::background ? propose_improvement(current, deadline) : std::nullopt;
-    // This node cannot use the log that the record names. A writer always proposes another one. Others do so
-    // only if the log is lost or seems abandoned.
+    if (current.log == LogKind::none)
+      return need == LogNeed::read ? std::nullopt : propose_claim(current, need, deadline);
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
-    if (need != LogNeed::write && !logs_.has_lost_log(current)) {
+    if (grant.may_write)
+      return need == LogNeed::background ? propose_as_user(current, failures, deadline) : std::nullopt;
+    // This node cannot use the log that the record names. A writer always proposes another one. Others do so
+    // only if the log is lost or abandoned.
+    const bool is_lost = logs_.has_lost_log(current);
+    if (need != LogNeed::write && !is_lost) {
       return need == LogNeed::background ? propose_takeover(current, failures, deadline) : std::nullopt;
     }
-    EpochRecord next = new_record(std::min(failures + 1, kMaxFailures));
+    own_log_failed_ = logs_.is_redis_down(current);
+    if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
+    // A restart of Redis is no failure. Nor is the log of a short command, which the next writer can simply replace.
+    EpochRecord next = new_record(is_lost || options_.is_short_lived ? failures : std::min(failures + 1, kMaxFailures));
     // After a second failure, the writers probably cannot use each other's logs. The new record then names no log.
-    if (failures == 0 && !logs_.is_redis_down(current)) logs_.name_own_log(next, deadline);
+    if ((failures == 0 || is_lost) && !own_log_failed_) logs_.name_own_log(next, deadline);
     return next;
   }
 
-  // Replaces a log that seems abandoned. It may have a live writer, so a node does this only once. It is not counted as
-  // a failure, because every restart of a container leaves such a log behind.
+  // Challenges a log that this reader cannot use, and replaces it if no node answers. That is not counted as a failure,
+  // because every restart of a container leaves such a log behind.
   std::optional<EpochRecord> propose_takeover(const EpochRecord& current, uint32_t failures, Deadline deadline) {
-    if (has_taken_over_ || now_ns() < seen_.first_seen_ns + kReplaceAbandonedLogNs ||
-        !logs_.may_be_abandoned(current)) {
-      return std::nullopt;
-    }
-    std::optional<EpochRecord> next = propose_own_log(failures, deadline);
-    if (next) takeover_epoch_ = next->epoch;
+    // A node that lacks the Redis setting must not displace idle users of Redis, unless they have displaced it.
+    const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
+    if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
+    if (current.challenged)
+      return is_unchanged_for(kChallengeWaitNs) ? propose_own_log(failures, deadline) : std::nullopt;
+    if (now_ns() < next_challenge_ns_) return std::nullopt;
+    next_challenge_ns_ = now_ns() + kRetryChallengeNs;
+    EpochRecord next = amended(current);
+    next.challenged = true;
     return next;
   }
 
-  // For an active record that this node can work with. Proposes this node's own log in two cases: the record has named
-  // no log for the backoff time, or its read lease differs from this node's setting.
-  std::optional<EpochRecord> propose_improvement(const EpochRecord& current, Deadline deadline) {
-    const int64_t backoff_s = std::min(kFirstBackoffS << std::min(current.failures, kMaxFailures), kMaxBackoffS);
-    const bool retries_log = current.log == LogKind::none && age_s(current) >= backoff_s;
+  // For a log that this node uses. Clears a challenge, or proposes this node's setting of the read lease.
+  std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
+    if (current.challenged && !std::exchange(has_amended_, true)) {
+      EpochRecord next = amended(current);
+      next.challenged = false;
+      return next;
+    }
     // A node compares its setting only once, so that nodes with different settings do not alternate.
     const bool changes_lease = current.log == LogKind::redis && !std::exchange(has_compared_read_lease_, true) &&
                                current.read_lease_ms != options_.read_lease_ms;
-    if (!retries_log && !changes_lease) return std::nullopt;
-    return propose_own_log(changes_lease && age_s(current) >= kStableLogS ? 0 : current.failures, deadline);
+    return changes_lease ? propose_own_log(failures, deadline) : std::nullopt;
+  }
+
+  // For a record that names no log. Stores this writer's claim, or proposes its log once no writer objects.
+  std::optional<EpochRecord> propose_claim(const EpochRecord& current, LogNeed need, Deadline deadline) {
+    if (has_amended_) return std::nullopt;
+    const bool is_background = need == LogNeed::background;
+    const bool is_first = !own_claim_;
+    // A writer does not wait for a Redis that is known to fail.
+    if (is_background ? now_ns() >= next_claim_test_ns_ : is_first && !own_log_failed_) {
+      own_claim_ = new_record(/*failures=*/0);
+      if (!logs_.name_own_log(*own_claim_, deadline)) own_log_failed_ = true;
+      next_claim_test_ns_ = now_ns() + kRetryOwnLogNs;
+    }
+    if (!own_claim_ || (!is_background && !is_first)) return std::nullopt;
+    const bool is_own = own_claim_->log != LogKind::none && name_same_log(current, *own_claim_);
+    // A short command repeats the claim of its predecessor, to show that such commands still run.
+    if (is_writer() && (!is_own || !is_background)) {
+      if (is_background && !is_unchanged_for(kRetryClaimNs)) return std::nullopt;
+      has_amended_ = true;
+      EpochRecord next = amended(current);
+      next.tree_hash = own_claim_->tree_hash;
+      next.log_id = own_claim_->log_id;
+      return next;
+    }
+    const bool is_agreed = is_own ? now_ns() >= claim_seen_ns_ + (own_log_failed_ ? kRepairedClaimWaitNs : kClaimWaitNs)
+                                  : is_unchanged_for(kForeignClaimWaitNs);
+    return is_agreed && own_claim_->log != LogKind::none ? propose_own_log(current.failures, deadline) : std::nullopt;
   }
 
   // Returns nullopt while this node's own log does not work.
@@ -249,9 +359,18 @@ class RecordLogSource final : public LogSource {
   Observation seen_;
   bool has_seen_record_ = false;
   bool has_compared_read_lease_ = false;
-  std::optional<uint64_t> takeover_epoch_;  // of the last proposal of propose_takeover()
-  bool has_taken_over_ = false;             // that proposal has been stored
-  std::string swap_error_;                  // of the last swap that failed
+  bool has_used_log_ = false;
+  bool has_amended_ = false;     // during this acquire()
+  bool own_log_failed_ = false;  // since this node last used a log
+  bool has_warned_of_denial_ = false;
+  bool has_checked_nesting_ = false;
+  std::optional<EpochRecord> own_claim_;  // names this node's own log, or none if its last test failed
+  std::string swap_error_;                // of the last swap that failed
+  std::atomic<int64_t> written_at_ns_{kLongAgoNs};
+  int64_t contested_at_ns_ = kLongAgoNs;  // when this node last saw a challenge, or replaced another node's log
+  int64_t claim_seen_ns_ = 0;             // when a reply first had the present claim
+  int64_t next_claim_test_ns_ = 0;
+  int64_t next_challenge_ns_ = 0;
   int64_t next_swap_ns_ = 0;
   int64_t next_own_log_ns_ = 0;
 };

@@ -22,6 +22,9 @@ struct RecordLogOptions {
   int64_t read_lease_ms = 10;  // proposed by this node; the record's value counts
   bool single_host = false;    // use the ring if the record is missing and cannot be created
   const Clock* clock = &boot_clock();
+  bool is_short_lived = false;  // a single command, which leaves the record alone unless it writes
+  // Receives, once each, the reasons for which other hosts do not learn of writes. May be empty.
+  std::function<void(std::string_view reason)> warn = {};
 };
 
 std::unique_ptr<LogSource> make_record_log_source(RecordLogOptions options);

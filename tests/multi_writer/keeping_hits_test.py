@@ -1,0 +1,189 @@
+"""A server on S3 keeps its hits under ordinary activity, and regains them soon after a fault or a misconfiguration."""
+
+import contextlib
+import json
+import os
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from git_s3_test import proxy
+from nodes import wait_for
+from ragfs_server import Server
+from redis_server import RedisServer
+from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from support import BUILD
+
+pytestmark = pytest.mark.integration
+
+RECORD = ".ragfs-s3-epoch"
+RECOVERY_S = 18  # allows for a slow machine; tests/redis/epoch_policy_test.cc checks the 10 s on a manual clock
+
+
+def s3_mount(endpoint: str, prefix: str = "p") -> dict:
+    return {"path": "/t", "type": "s3fs", "s3": {"bucket": "tree", "endpoint": endpoint, "prefix": prefix,
+                                                 "access_key_id": KEY, "secret_access_key_env": "SECRET"}}
+
+
+def command(folder, mount: dict, *arguments: str, data: str = "") -> str:
+    """Runs `ragfs` with one mount, and returns its standard error."""
+    config = folder / "command.yaml"
+    config.write_text(json.dumps({"storage": {"agfs": {"mounts": [mount]}}}))
+    done = subprocess.run([BUILD / "ragfs", "-c", config, *arguments], input=data, capture_output=True, text=True,
+                          env={**os.environ, "SECRET": SECRET}, timeout=120)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def serve(mount: dict, redis: RedisServer | None = None) -> Server:
+    cache = {"prefetch": {"enabled": False}, "max_listing_bytes": 8 << 20}
+    if redis:
+        cache["coordination"] = {"redis": {"endpoints": [redis.url]}}
+    return Server(mounts=f"      - {json.dumps(mount)}\n", cache=json.dumps(cache), environment={"SECRET": SECRET})
+
+
+def call(server: Server, route: str, path: str, data: bytes | None = None, status: int = 200) -> bytes:
+    reply = server.request("GET" if data is None else "PUT", f"/api/v1/{route}?path=/t{path}", data)
+    assert reply[0] == status, reply
+    return reply[2]
+
+
+def coordination(server: Server) -> dict:
+    return json.loads(server.request("GET", "/api/v1/cache/stats")[2])["coordination"]["/t"]
+
+
+def wait_for_recovery(server: Server, mode: str, content: bytes, changes_before: int) -> None:
+    def has_recovered() -> bool:
+        assert call(server, "files", "/f") == content
+        state = coordination(server)
+        return state["mode"] == mode and state["epoch_changes"] > changes_before
+
+    start = time.monotonic()
+    wait_for(has_recovered, server.stderr, RECOVERY_S, interval_s=0.25)
+    print(f"recovered after {time.monotonic() - start:.1f} s")
+
+
+@contextlib.contextmanager
+def recorded(endpoint: str, intercept=lambda _, forward: forward()):
+    """Yields a proxy's endpoint and its requests, without the reads of the epoch record and recursive listings."""
+    requests = []
+
+    def record(request, forward):
+        is_recursive = "list-type" in request.path and "delimiter" not in request.path
+        if request.command != "GET" or not (RECORD in request.path or is_recursive):
+            requests.append(f"{request.command} {request.path}")
+        return intercept(request, forward)
+
+    with proxy(endpoint, record) as store:
+        yield store, requests
+
+
+def test_the_first_read_of_a_small_file_is_one_request(minio, tmp_path):
+    files = {"/a/small": "x", "/b/empty": "", "/c/limit": "y" * (1 << 20), "/d/large": "z" * ((1 << 20) + 2)}
+    with recorded(minio) as (store, requests):
+        for path, content in files.items():
+            command(tmp_path, s3_mount(store), "write", f"/t{path}", data=content)
+        with serve(s3_mount(store)) as server:
+            for path, content in files.items():
+                requests.clear()
+                assert [call(server, "files", path) for _ in range(2)] == [content.encode()] * 2
+                if 0 < len(content) <= 1 << 20:
+                    assert [r for r in requests if path[1:3] in r.replace("%2F", "/")] == [f"GET /tree/p{path}"]
+            call(server, "files", "/e/missing", status=404)
+
+
+def test_a_write_elsewhere_does_not_cost_a_listing(minio):
+    def intercept(request, forward):
+        if request.command == "PUT" and "/p/a/" in request.path:
+            call(server, "files", "/b/0", b"x")
+        return forward()
+
+    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store)) as server:
+        for number in range(5):
+            call(server, "files", f"/a/{number}", b"x")
+            requests.clear()
+            assert len(json.loads(call(server, "directories", "/a"))["files"]) == number + 1
+            assert number == 0 or not [r for r in requests if "a%2F" in r]
+
+
+def test_a_directory_of_50000_entries_proves_absence(minio):
+    def intercept(request, forward):  # storing that many objects would take minutes
+        query = dict(part.partition("=")[::2] for part in request.path.partition("?")[2].split("&"))
+        if query.get("prefix") != "p%2Fbig%2F" or "delimiter" not in query:
+            return forward()
+        first = int(query.get("continuation-token", 0))
+        page = "".join(f"<CommonPrefixes><Prefix>p/big/{n:036}/</Prefix></CommonPrefixes>"
+                       for n in range(first, first + 1000))
+        more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>{first + 1000}</NextContinuationToken>"
+        page += more if first < 49_000 else "<IsTruncated>false</IsTruncated>"
+        return 200, [], f"<ListBucketResult>{page}</ListBucketResult>".encode()
+
+    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store)) as server:
+        for number in range(15):
+            call(server, "stat", f"/big/missing{number}", status=404)
+        for written in (f"/big/{7:036}/message", "/big/new/message"):
+            call(server, "files", written, b"x")
+            requests.clear()
+            call(server, "stat", written.removesuffix("/message"))
+            for route in ("stat", "files", "directories"):
+                call(server, route, "/big/other/file", status=404)
+            assert not [r for r in requests if "big" in r]
+
+
+def test_a_command_that_only_reads_creates_nothing(minio, tmp_path):
+    with recorded(minio) as (store, requests):
+        for verb in ("ls", "tree", "stat"):
+            assert command(tmp_path, s3_mount(store, "mistyped"), verb, "/t") == ""
+        assert requests and all(request.startswith(("GET", "HEAD")) for request in requests)
+
+
+def test_cached_reads_fail_soon_while_the_store_hangs(minio):
+    responds = threading.Event()
+    responds.set()
+
+    def intercept(_, forward):
+        if responds.is_set():
+            return forward()
+        responds.wait(120)
+        return None
+
+    targets = [f"/api/v1/{target}" for target in ("files?path=/t/d/f", "stat?path=/t/d/f", "directories?path=/t")]
+    with proxy(minio, intercept) as store, serve(s3_mount(store)) as server, ThreadPoolExecutor() as pool:
+        def statuses() -> set:
+            return set(pool.map(lambda target: server.request("GET", target)[0], targets))
+
+        call(server, "files", "/d/f", b"x")
+        assert statuses() == {200}
+        responds.clear()
+        try:
+            time.sleep(2.1)  # the epoch lease
+            start = time.monotonic()
+            assert statuses() == {504}
+            print(f"failed after {time.monotonic() - start:.1f} s")
+            assert time.monotonic() - start < 15, "one stalled attempt takes 20 s"
+        finally:
+            responds.set()
+        assert statuses() == {200}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("cause", ["restart", "outage", "no Redis", "spelling"])
+def test_repeated_faults_do_not_delay_the_recovery(minio, tmp_path, cause):
+    with RedisServer() as redis, serve(s3_mount(minio), None if cause == "spelling" else redis) as server:
+        for content in "0123":
+            changes = coordination(server)["epoch_changes"]
+            if cause == "spelling":
+                command(tmp_path, s3_mount(minio.replace("127.0.0.1", "localhost")), "write", "/t/f", data=content)
+            elif cause == "no Redis":
+                command(tmp_path, s3_mount(minio), "write", "/t/f", data=content)
+                call(server, "files", "/other", b"x")
+            else:
+                call(server, "files", "/f", content.encode())
+                redis.kill()
+                if cause == "outage":
+                    call(server, "files", "/other", b"x")
+                redis.start()
+            wait_for_recovery(server, "host" if cause == "spelling" else "redis", content.encode(), changes)

@@ -1,0 +1,27 @@
+"""A writer warns if other hosts cannot learn of its writes."""
+
+import pytest
+
+from git_s3_test import proxy
+from keeping_hits_test import RECORD, command, s3_mount, serve
+from s3_test import minio  # noqa: F401 (a fixture)
+
+pytestmark = pytest.mark.integration
+
+
+def test_credentials_that_cannot_read_the_epoch_record(minio, tmp_path):
+    with proxy(minio, lambda request, forward: 403 if RECORD in request.path else forward()) as store:
+        for arguments in (["write", "/t/f"], ["mkdir", "/t/d"], ["rm", "/t/f"]):
+            errors = command(tmp_path, s3_mount(store), *arguments, data="x")
+            assert errors.count("action=unannounced_writes") == 1 and "cannot be read" in errors
+        assert command(tmp_path, s3_mount(store), "ls", "/t") == ""
+
+
+def test_a_prefix_inside_another_tree(minio, tmp_path):
+    for prefix in ("team", "team", "teammate/notes"):
+        assert command(tmp_path, s3_mount(minio, prefix), "write", "/t/f", data="x") == ""
+    nested = s3_mount(minio, "team/a/notes")
+    for _ in range(2):  # without and with a record of its own
+        assert "inside the tree s3://tree/team/" in command(tmp_path, nested, "write", "/t/f", data="x")
+    with serve(nested) as server:
+        assert "inside the tree s3://tree/team/" in server.stderr()
