@@ -31,7 +31,7 @@ def s3_mount(endpoint: str, prefix: str = "p") -> dict:
 def command(folder, mount: dict, *arguments: str, data: str = "") -> str:
     """Runs `ragfs` with one mount, and returns its standard error."""
     config = folder / "command.yaml"
-    config.write_text(json.dumps({"storage": {"agfs": {"mounts": [mount]}}}))
+    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
     done = subprocess.run([BUILD / "ragfs", "-c", config, *arguments], input=data, capture_output=True, text=True,
                           env={**os.environ, "SECRET": SECRET}, timeout=120)
     assert done.returncode == 0, done.stderr
