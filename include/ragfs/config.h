@@ -265,7 +265,7 @@ struct CacheConfig {
   bool shared = false;               // revalidate every hit, because other programs write the same files
   std::string inherited = "verify";  // entries of earlier epochs, as after a crash: verify (revalidate once), discard
   uint64_t max_file_size_bytes = 1ULL << 20;
-  uint64_t max_listing_bytes = 1ULL << 20;
+  uint64_t max_listing_bytes = 8ULL << 20;
   std::string write_admission = "all";  // written files that are cached: all, read_before
   std::vector<std::string> cacheable_prefixes;
   std::vector<std::string> bypass_prefixes;

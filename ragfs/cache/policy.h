@@ -24,7 +24,7 @@ enum class WriteAdmission : uint8_t {
 
 struct CachePolicyConfig {
   uint64_t max_file_size_bytes = 1 << 20;                  // larger files are never cached
-  uint64_t max_listing_bytes = 1 << 20;                    // encoded size; larger listings are never cached
+  uint64_t max_listing_bytes = 8 << 20;                    // encoded size; larger listings are never cached
   std::vector<std::string> cacheable_prefixes;             // only these subtrees are cached; empty = all
   std::vector<std::string> bypass_prefixes;                // these subtrees are never cached
   std::vector<std::string> bypass_globs;                   // matched against the absolute path

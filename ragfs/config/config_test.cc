@@ -33,7 +33,7 @@ TEST(Config, HasDocumentedDefaults) {
   EXPECT_EQ(config->cache.sdk_concurrency, 16);
   EXPECT_EQ(config->cache.name_space, "openviking");
   EXPECT_EQ(config->cache.max_file_size_bytes, 1u << 20);
-  EXPECT_EQ(config->cache.max_listing_bytes, 1u << 20);
+  EXPECT_EQ(config->cache.max_listing_bytes, 8u << 20);
   EXPECT_EQ(config->cache.near_cache_bytes, 64u << 20);
   EXPECT_EQ(config->cache.negative.ttl_ms, 0);
   CacheConfig redis;

@@ -168,7 +168,7 @@ Result<TaggedFile> read_for_request(Services& services, const Call& call, const 
       call.request.method == "GET" && request.range == nullptr && request.span.offset == 0 && !request.span.size;
   if (wants_all && services.instance.is_remote(request.path) && !fs.try_stat(call.context, request.path)) {
     Context bounded = call.context;
-    bounded.max_listing_entries /*F*/ = kMaxHashedBytes;
+    bounded.max_file_bytes = kMaxHashedBytes;
     const Result<Bytes> content = fs.read(bounded, request.path, 0, 0);
     if (!content && content.error().code != ErrorCode::too_large) return std::unexpected(content.error());
     if (content && content->size() <= kMaxHashedBytes) {

@@ -39,7 +39,7 @@ def command(folder, mount: dict, *arguments: str, data: str = "") -> str:
 
 
 def serve(mount: dict, redis: RedisServer | None = None) -> Server:
-    cache = {"prefetch": {"enabled": False}, "max_listing_bytes": 8 << 20}
+    cache = {"prefetch": {"enabled": False}}
     if redis:
         cache["coordination"] = {"redis": {"endpoints": [redis.url]}}
     return Server(mounts=f"      - {json.dumps(mount)}\n", cache=json.dumps(cache), environment={"SECRET": SECRET})

@@ -328,8 +328,8 @@ Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, u
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
-  const bool is_bounded = offset == 0 && size == 0 && ctx.max_listing_entries /*F*/ < UINT32_MAX;
-  if (is_bounded) size = ctx.max_listing_entries /*F*/ + 1;
+  const bool is_bounded = offset == 0 && size == 0 && ctx.max_file_bytes < kMaxOffset;
+  if (is_bounded) size = ctx.max_file_bytes + 1;
   const auto get = [&] { return bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(*key, offset, size))); };
   auto content = get();
   if (content && !*content) {
