@@ -1,6 +1,7 @@
 """The cache holds what it reports, also with little disk space or address space."""
 
 import json
+import os
 import random
 
 from roots import make_tree, ragfs, ragfs_json, serving
@@ -12,6 +13,8 @@ FILES = 120  # more than the memory and the disk's queue hold together
 def configure(tmp_path, disk_bytes: str = "") -> list:
     content = random.randbytes(900_000)
     make_tree(tmp_path / "tree", {f"{number}.md": content for number in range(FILES)})
+    for file in (tmp_path / "tree").iterdir():
+        os.utime(file, (1e9, 1e9))  # the version of a file that has just changed proves nothing to the next process
     embedded = {"dram_bytes": "16MiB"}
     if disk_bytes:
         embedded["disk"] = {"directories": [str(make_tree(tmp_path / "disk", {}))], "capacity_bytes": disk_bytes}

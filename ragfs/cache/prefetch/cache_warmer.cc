@@ -74,6 +74,9 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
     if (batch.empty()) return;
     if (pass == WarmPass::load) {
       warm_batch(ctx, batch, report);
+      // Concurrent fills of a small cache can displace each other before they reach the disk.
+      if (WarmReport retry; report.failed == 0 && count_cached(ctx, batch) < batch.size())
+        warm_batch(ctx, batch, retry);
     } else {
       report.keys += batch.size();
       if (pass == WarmPass::check) report.missing += batch.size() - count_cached(ctx, batch);
