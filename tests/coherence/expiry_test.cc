@@ -213,7 +213,8 @@ TEST_F(RevalidateTest, DoesNotRereadAnUnchangedFile) {
     EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i))
         << "the revalidated entry was stored again";
   }
-  EXPECT_EQ(cached->count(CacheCounter::file_miss), 1U);
+  EXPECT_EQ(cached->count(CacheCounter::bytes_from_backend), 3U);
+  EXPECT_EQ(cached->count(CacheCounter::file_miss), 4U) << "each version check counts as a miss";
 }
 
 // A file that changed within two seconds of its read may have changed again with the same timestamps.

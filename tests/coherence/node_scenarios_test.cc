@@ -94,9 +94,9 @@ struct TestNode {
   }
   void cache_file() const {
     EXPECT_EQ(read(), "old");
-    const uint64_t hits = fs->count(CacheCounter::file_hit);
+    const uint64_t cached_bytes = fs->count(CacheCounter::bytes_from_cache);
     EXPECT_EQ(read(), "old");
-    EXPECT_GT(fs->count(CacheCounter::file_hit), hits) << "the scenario needs a cached entry";
+    EXPECT_GT(fs->count(CacheCounter::bytes_from_cache), cached_bytes) << "the scenario needs a cached entry";
   }
 };
 

@@ -379,7 +379,9 @@ void Simulation::simulate_run(const ScriptRun& run) {
     scheduler_.set_new_thread_priority(kScriptThreadPriority - static_cast<int>(actor.thread));
     threads_.emplace_back([this, &actor, &steps] { run_thread(actor, steps); });
   }
-  scheduler_.set_new_thread_priority(std::nullopt);
+  // A scanner's thread starts with the first fill.
+  const int background = run.late_background ? kLateBackgroundPriority : kBackgroundPriority;
+  scheduler_.set_new_thread_priority(script_.has(Trait::scans) ? std::optional(background) : std::nullopt);
   wait_for_threads();
   verify_all_paths();
   stop_process(run);

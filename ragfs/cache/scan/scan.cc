@@ -5,6 +5,19 @@
 #include "ragfs/base/pause_point.h"
 
 namespace ragfs {
+namespace {
+
+// read_dir() lists each spelling of a directory, and each encoded name has two.
+size_t count_spellings(const KeyLister& lister, PathView directory) {
+  constexpr size_t kMaxSpellings = 32;
+  size_t spellings = 1;
+  for (; !directory.is_root() && spellings < kMaxSpellings; directory = directory.parent()) {
+    if (!lister.key_of(directory).value_or("").ends_with(directory.name())) spellings *= 2;
+  }
+  return spellings;
+}
+
+}  // namespace
 
 std::optional<ReadStart> Scan::begin_request(size_t max_requests) {
   if (requests_ >= max_requests || ctx_.should_stop() || !mount_.uses_cache()) return std::nullopt;
@@ -84,7 +97,8 @@ void Scan::cover_listings(size_t max_requests) {
     RAGFS_PAUSE_POINT("scan.after_backend_list");
     if (entries) {
       const auto probes = probes_subdirectories_ ? std::ranges::count_if(*entries, &FileInfo::is_dir) : 0;
-      const size_t further_requests = entries->size() / kKeysPerPage + static_cast<size_t>(probes);
+      const size_t further_requests =
+          entries->size() / kKeysPerPage + static_cast<size_t>(probes) + count_spellings(lister_, directory) - 1;
       count_requests(further_requests);
       plan_.set_listing_requests(directory, 1 + further_requests);
       record_listings(confirmer_.add_listing(directory, *entries, *start));
