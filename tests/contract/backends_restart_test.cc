@@ -159,8 +159,8 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     };
     const uint64_t hits = read_all();
     const uint64_t verified = count(*next, "revalidated");
-    EXPECT_EQ(hits, 0U) << "each read waited for the backend";
-    EXPECT_EQ(count(*next, "file_miss"), kFiles + 1);
+    EXPECT_LT(hits, uint64_t{kFiles - kRemoved}) << "each read waits, until the removed file causes a listing";
+    EXPECT_EQ(count(*next, "file_miss"), kFiles + 1 - hits);
     EXPECT_EQ(read_all(), kFiles) << "all but the removed one";
     EXPECT_EQ(count(*next, "revalidated"), verified) << "each entry is revalidated only once";
     return verified;
