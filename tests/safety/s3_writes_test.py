@@ -146,6 +146,26 @@ def test_a_write_that_was_applied_is_not_reported_as_rejected(store):
     assert store.files() == {"f": "+++"}
 
 
+def test_the_page_of_a_proxy_is_not_taken_for_content(store):
+    client = store.serve()
+    for name, reply in {"empty": EMPTY_OK, "none": (204, {}, b""), "page": (200, {}, b"<p>Back soon")}.items():
+        put_objects(store.direct, {f"p/{name}": "old"})
+        store.fail("GET", f"/{name}?", reply, is_applied=False)
+        assert client.served.request("GET", f"/api/v1/files?path=/s3/{name}")[2] == b"old"
+        store.fail("GET", f"/{name}?", reply, is_applied=False)
+        assert (client.append(name, "+"), store.files()[name], store.rules) == ("ok", "old+", [])
+    store.fail("GET", "/page?", (200, {"last-modified": "Wed, 01 Jan 2020 00:00:00 GMT"}, b"<p>"), is_applied=False)
+    assert client.append("page", "+") != "ok" and store.files()["page"] == "old+"
+
+
+def test_names_that_the_store_rejects_do_not_degrade_health(store):
+    client = store.serve()
+    for name in ("%2B" * 200, ".%20", "..%20"):
+        assert client.write(name, "x")[:3] == "400"
+        assert "ok" not in (client.append(name, "x"), client.remove(name), client.rename(name, "g"))
+    assert not wait_until(lambda: client.served.json("GET", "/health")[1]["problems"], 6)
+
+
 def test_an_upload_needs_proof_and_is_aborted_without_it(store):
     client = store.serve()
     assert client.write("f", "old") == "ok"
@@ -247,13 +267,11 @@ def test_a_stopped_move_loses_its_lock_and_deletes_nothing(store):
 
 
 def test_hosts_without_a_common_lock_are_refused(store, tmp_path):
-    options = cli(tmp_path, store.url, "p")
-    with Host() as one, Host() as other:
-        for host in (one, other, one):
-            host.call(succeeds, *options, "write", "/local/f", "x")
-        message = other.call(ragfs, *options, "mv", "/local/f", "/local/g").stderr
+    a, b = (store.serve(store.stack.enter_context(Host())) for _ in range(2))
+    assert [client.write("f", "x") for client in (a, b, a, b)] == ["ok"] * 4
+    for message in (a.rename("f", "g"), b.remove("f", b.etag("f"))):
         assert "cache.coordination.redis" in message and "pathlock.provider" in message and store.files() == {"f": "x"}
-        other.call(succeeds, *cli(tmp_path, store.url, "p", "filesystem"), "mv", "/local/f", "/local/g")
+    succeeds(*cli(tmp_path, store.url, "p", "filesystem"), "mv", "/local/f", "/local/g")
     assert store.files() == {"g": "x"}
 
 
