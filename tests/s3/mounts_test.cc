@@ -136,7 +136,11 @@ TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
   std::vector<WriteItem> items;
   for (size_t i = 0; i < kFiles; ++i) paths.push_back(fmt::format("/s3/w/{}/f{}.md", i % 3, i));
   for (size_t i = 0; i < kFiles; ++i) items.push_back({P(paths[i]), i % 100 == 0 ? "a needle\n" : "some hay\n"});
-  for (const auto& written : instance_->fs().write_many(ctx, items)) ASSERT_EQ(kind(written), "ok");
+  for (size_t i = 0; i < kFiles; i += 20) {  // a batch that takes seconds renews its intent, and is then not cached
+    for (const auto& written : instance_->fs().write_many(ctx, std::span(items).subspan(i, 20))) {
+      ASSERT_EQ(kind(written), "ok");
+    }
+  }
   EXPECT_LE(count_grep_requests("/s3", kFiles / 100), kMaxRequests);
 
   ASSERT_TRUE(instance_->close(Deadline::in_ms(10'000)));
