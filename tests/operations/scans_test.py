@@ -130,4 +130,5 @@ def test_the_python_module_has_only_hits_after_a_pause(sent, tmp_path):
     environment = {**os.environ, "RAGFS_CONFIG": str(tmp_path / "module.yaml"), "PYTHONPATH": str(BUILD / "python")}
     cold, paused, scan_requests = json.loads(run([sys.executable, "-c", MODULE_SCRIPT], env=environment))
     assert cold >= len(FILES) and paused == 0 and scan_requests > 0
-    assert [method for method, path, _ in sent if path.endswith("/0")] == ["GET"] * 10
+    # mount() reads the first bytes of some files, to detect encryption.
+    assert file_requests(request for request in sent if "Range" not in request[2]) == ["GET"] * len(FILES)
