@@ -108,7 +108,8 @@ class CaseA16LockFiles : public testing::Test {
     std::shared_ptr<FileSystem> mem = MemFileSystem::open(MemConfig(), clock).value();
     EXPECT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
     const std::string file = sidecar_lock_path("/local/f");
-    EXPECT_TRUE(tree->write(Context(), *Path::parse(file), text, 0, WriteFlag::create).has_value());
+    EXPECT_TRUE(
+        mem->write(Context(), *Path::parse(file.substr(file.rfind('/'))), text, 0, WriteFlag::create).has_value());
     FileLeaseStore files(tree, tree, kExpireMs);
     const auto result = files.acquire({{"/local/f", false, {}}}, "us");
     const std::string content = tree->read(Context(), *Path::parse(file), 0, 0)->str();
@@ -296,7 +297,8 @@ TEST(FileLeaseRenewal, RenewedTokenIsNotTrustedBeforeTheConflictSearch) {
   ASSERT_FALSE(files.acquire(held, "us").value().has_value());
   while (files.is_locked("/local", /*ignore_stale=*/true).value()) std::this_thread::yield();
   const std::string theirs = lock_token_text({"them", future_ns, false});
-  ASSERT_TRUE(tree->write(Context(), *Path::parse(sidecar_lock_path("/local/f")), theirs, 0, WriteFlag::create));
+  const std::string file = sidecar_lock_path("/local/f");
+  ASSERT_TRUE(mem->write(Context(), *Path::parse(file.substr(file.rfind('/'))), theirs, 0, WriteFlag::create));
 
   const auto renewed = PausePoints::arm("lock_files.renewed");
   auto renewal = std::async(std::launch::async, [&] { return files.renew(held, "us"); });
