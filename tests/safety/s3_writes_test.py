@@ -147,9 +147,10 @@ def test_a_write_that_was_applied_is_not_reported_as_rejected(store):
 
 
 def test_the_page_of_a_proxy_is_not_taken_for_content(store):
+    replies = {"empty": EMPTY_OK, "none": (204, {}, b""), "page": (200, {}, b"<p>Back soon")}
+    put_objects(store.direct, {f"p/{name}": "old" for name in replies})
     client = store.serve()
-    for name, reply in {"empty": EMPTY_OK, "none": (204, {}, b""), "page": (200, {}, b"<p>Back soon")}.items():
-        put_objects(store.direct, {f"p/{name}": "old"})
+    for name, reply in replies.items():
         store.fail("GET", f"/{name}?", reply, is_applied=False)
         assert client.served.request("GET", f"/api/v1/files?path=/s3/{name}")[2] == b"old"
         store.fail("GET", f"/{name}?", reply, is_applied=False)

@@ -378,7 +378,8 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   learn_from(*endpoint_, pending.request, response);
   if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
     response.error = parse_error(response.http.body);
-  if (response.ok() && !response.error && pending.request.check_outcome && !proves_success(pending.request, response)) {
+  const bool needs_proof = pending.request.check_outcome || kind_of(pending.request) == S3Call::get;
+  if (response.ok() && !response.error && needs_proof && !proves_success(pending.request, response)) {
     response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
   }
   if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent

@@ -26,6 +26,9 @@ bool is_token_error(std::string_view code) {
 }
 
 bool proves_success(const S3Request& request, const S3Response& response) {
+  // The page of a proxy must not be taken for the content, which an append would then store.
+  if (request.method == "GET")
+    return !response.http.header("etag").empty() || !response.http.header("last-modified").empty();
   if (request.method == "DELETE") return response.status == 204;
   if (request.key.empty()) return parse_deleted(response.http.body).has_value();
   const std::string_view etag = without_quotes(response.http.header("etag"));
@@ -77,10 +80,14 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
         fmt::format("raise the request size limit of the proxy or store to part_bytes ({})", config.part_bytes));
   }
   if (response.status == 404) return make_error(ErrorCode::not_found, "");
-  if (code == "KeyTooLongError") return make_error(ErrorCode::invalid_path, "");
+  if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName")
+    return make_error(ErrorCode::invalid_path, "");
   if (code == "EntityTooLarge" || response.status == 507) return make_error(ErrorCode::full, "");
   if (response.is_not_implemented()) return make_error(ErrorCode::not_supported, "");
-  return make_error(ErrorCode::io, "");
+  Error error = make_error(ErrorCode::io, "");
+  // A HEAD of an invalid name gives no reason. Any client can cause this, so it must not count as a failing store.
+  if (response.status == 400 && operation == "HEAD") error.sys_errno = EINVAL;
+  return error;
 }
 
 }  // namespace ragfs::s3

@@ -50,6 +50,10 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
                                  const ObjectMeta& old) {
   const Context& ctx = call.ctx;
   if (!ctx.expected_version.empty() && ctx.expected_version != old.file_meta().version) return unexpected_version(path);
+  if (old.etag.empty()) {  // the write would have no condition
+    return fail(ErrorCode::io,
+                fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
+  }
   if (put.options.may_drop_condition && ctx.intent_lock != nullptr) {
     const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
     if (!needs_test) return std::unexpected(needs_test.error());
