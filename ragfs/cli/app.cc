@@ -340,7 +340,7 @@ std::string nearest_option(const CLI::App& command, const CLI::App& program, con
       for (const std::string& name : option->get_lnames()) names.push_back("--" + name);
     }
   }
-  return nearest_word(word.substr(0, word.find('=')), names);
+  return nearest_word(word, names);
 }
 
 std::string describe_unexpected_argument(const CLI::App& command, const CLI::App& program,
@@ -349,7 +349,8 @@ std::string describe_unexpected_argument(const CLI::App& command, const CLI::App
   if (option == remaining.end()) {
     return remaining.empty() ? "" : fmt::format("unexpected argument \"{}\"", remaining.front());
   }
-  return describe_unknown("option", *option, nearest_option(command, program, *option));
+  const std::string name = option->substr(0, option->find('='));  // the value may be a secret
+  return describe_unknown("option", name, nearest_option(command, program, name));
 }
 
 // Reports a parse error. Replaces CLI11's message for an unknown option or command and for a missing command.

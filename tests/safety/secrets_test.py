@@ -66,6 +66,10 @@ def test_secrets_in_the_environment_are_not_printed(tmp_path):
     assert "LEVEL=3" in output_of("-c", config, "config", "show", succeeds=True)
 
 
+def test_the_value_of_an_unknown_option_is_not_printed():
+    assert '"--token"' in output_of("ls", f"--token={SECRET}")
+
+
 def test_exceptions_of_the_module_hold_no_secret():
     output = run_python("-c", """
 from ragfs_python import RAGFSBindingClient as Client
