@@ -5,15 +5,15 @@
 #include <utility>
 
 #include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/secret_text.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 
 #if RAGFS_WITH_MARIADB
 #include "ragfs/clients/sql/mariadb_connection.h"
 #endif
 #if RAGFS_WITH_POSTGRES
-#include "ragfs/base/drop_value.h"
-#include "ragfs/base/secret_text.h"
 #include "ragfs/clients/sql/postgres_connection.h"
 #endif
 
