@@ -244,6 +244,33 @@ TEST_F(EpochPolicy, HitsReturnSoonAfterEachMisconfiguredCommand) {
   }
 }
 
+TEST_F(EpochPolicy, AReaderDoesNotStallFrequentCommandsOfAnotherHost) {
+  RecordLogOptions command = options(host_b);
+  command.is_short_lived = true;
+  const Node reader = node(host_a);
+  read(reader);
+  ASSERT_TRUE(write(make_record_log_source(command)));
+  const uint64_t epoch = record().epoch;
+  for (int round = 0; round < 10; ++round) {
+    run_for(3, {&reader});
+    ASSERT_TRUE(write(make_record_log_source(command)));
+    ASSERT_EQ(record().epoch, epoch) << round;
+  }
+  EXPECT_EQ(run_for(9, {&reader}).mode, CoordinationMode::host);
+}
+
+TEST_F(EpochPolicy, ACommandWithoutRedisLeavesItsRingInUseOnlyOnASingleHost) {
+  const RedisServer server;
+  RecordLogOptions command = options(host_a);
+  command.is_short_lived = true;
+  const Node beside = node(host_a, &server);
+  read(beside);
+  ASSERT_TRUE(write(make_record_log_source(command)));
+  EXPECT_EQ(run_for(30, {&beside}).mode, CoordinationMode::host) << "further commands stall nothing";
+  const Node remote = node(host_b, &server);
+  EXPECT_EQ(run_for(9, {&remote, &beside}).mode, CoordinationMode::redis);
+}
+
 TEST_F(EpochPolicy, AWriterWhoseRedisIsDownIsNotStalledAgain) {
   RedisServer server;
   const Node cut_off = node(host_a, &server);

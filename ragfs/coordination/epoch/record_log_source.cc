@@ -236,8 +236,11 @@ class RecordLogSource final : public LogSource {
     if (current.log == LogKind::none)
       return need == LogNeed::read ? std::nullopt : propose_claim(current, need, deadline);
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
-    if (grant.may_write)
-      return need == LogNeed::background ? propose_as_user(current, failures, deadline) : std::nullopt;
+    if (grant.may_write) {
+      // A short command ends before its background thread could answer a challenge.
+      const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
+      return need == LogNeed::background || answers ? propose_as_user(current, failures, deadline) : std::nullopt;
+    }
     // This node cannot use the log that the record names. A writer always proposes another one. Others do so
     // only if the log is lost or abandoned.
     const bool is_lost = logs_.has_lost_log(current);
@@ -270,6 +273,9 @@ class RecordLogSource final : public LogSource {
 
   // For a log that this node uses. Clears a challenge, or proposes this node's setting of the read lease.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
+    // A node with a Redis uses its host's ring only as long as no other host misses a shared log.
+    if (current.challenged && current.log == LogKind::host && options_.open_redis)
+      return propose_takeover(current, failures, deadline);
     if (current.challenged && !std::exchange(has_amended_, true)) {
       EpochRecord next = amended(current);
       next.challenged = false;
