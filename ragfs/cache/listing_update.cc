@@ -6,6 +6,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/scan/listing_version.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -31,13 +32,33 @@ void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
   }
 }
 
+// A remote provider gets no updated listings, because the write would wait for one round trip per ancestor.
+void store_near_listing(CoherenceDomain& domain, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
+                        std::string_view packed) {
+  const std::string header =
+      encode_envelope(describe_entry(dir, ObjectKind::listing, meta, start, domain.clock()), packed);
+  PutOptions options{.preferred = true};
+  options.ttl_ms = domain.clock().ttl_ms();
+  domain.tiers().put_near(start.stamp, domain.tiers().key(dir, ObjectKind::listing), {header, packed}, options);
+}
+
+void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const MountState& mount, const MountPath& dir,
+                           const ReadStart& start, const std::vector<FileInfo>& entries) {
+  if (domain.near() == nullptr) return domain.fills().store_listing(ctx, mount, dir, start, entries);
+  const CacheDecision policy = mount.policy().cache_policy(dir.path, CacheOp::list, ctx);
+  const std::string packed = pack_listing(entries);
+  if (!policy.may_fill || packed.size() > policy.max_bytes) return;
+  FileMeta meta;
+  meta.version = ListingVersion(entries).text();
+  store_near_listing(domain, dir.at, start, meta, packed);
+}
+
 }  // namespace
 
 ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
     : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
-  const bool is_private = domain.tiers().near() == nullptr && domain.tiers().has_memory_tier();
-  if (traits.type != "s3fs" || !is_private || path.is_root() || !mount.serves(path)) return;
+  if (traits.type != "s3fs" || !domain.tiers().has_memory_tier() || path.is_root() || !mount.serves(path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
   before_ = log_.now();
   if (collect()) return;
@@ -99,13 +120,18 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
     RAGFS_PAUSE_POINT("listing_update.before_store");
     const MountPath dir(mount_, listing.dir);
     if (listing.old_entry && listing.child != path_) {
-      domain_.fills().restamp_listing(ctx, mount_, dir, commit, *listing.cached);
+      const CacheHit& old = *listing.cached;
+      if (domain_.near() == nullptr) {
+        domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
+      } else {
+        store_near_listing(domain_, dir.at, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
+      }
       continue;
     }
     std::vector<FileInfo> entries;
     if (listing.cached) entries = ListingView::parse(listing.cached->envelope.payload)->entries();
     insert_sorted(entries, listing.child == path_ ? entry : object_store_directory(listing.child));
-    domain_.fills().store_listing(ctx, mount_, dir, {commit, listing.time_ns}, entries);
+    store_updated_listing(ctx, domain_, mount_, dir, {commit, listing.time_ns}, entries);
   }
   return true;
 }
@@ -124,7 +150,7 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With Context::expects_absent, the backend has not looked for keys below the path.
-  domain_.fills().store_listing(ctx, mount_, MountPath(mount_, path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+  store_updated_listing(ctx, domain_, mount_, MountPath(mount_, path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
 }
 
 }  // namespace ragfs

@@ -5,7 +5,7 @@
 // changed in the meantime. A listing keeps its age, so outside changes are noticed as early as without it.
 //
 // A listing from before another node's mark is not updated. That node may take over this one's cache directory, and
-// would then trust the new stamp. Only a provider in this process is used, because the lookups must not block.
+// would then trust the new stamp. Only this process's memory is used, because the lookups must not block.
 // Removals are not covered: they may also remove ancestors or uncover hidden keys.
 // Thread-safety: belongs to one thread.
 #pragma once

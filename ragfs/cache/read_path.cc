@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kResponseTimeoutMs = 3'000;
+constexpr int64_t kResponseTimeoutMs = 5'000;
 
 // Both return the data, and store the metadata unless `meta` is nullptr.
 std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileMeta* meta) {
@@ -48,9 +48,9 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
   } else {
-    if (!data) {
+    if (!data && !reader_.is_certain_miss(target.at, ObjectKind::file)) {
       if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
-      data = data_of_hit(find_file(ctx, target), meta);
+      data = data_of_hit(find(ctx, target, ObjectKind::file), meta);
     }
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
@@ -110,6 +110,7 @@ Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& tar
   const auto version =
       mount_.backend().version(bounded, target.path.is_root() ? PathView::from_normal("/probe") : target.path);
   if (version || version.error().code != ErrorCode::timeout) return {};
+  if (!mount_.identity()->coordinator->is_record_overdue()) return {};  // it has arrived, so the backend is only slow
   return fail(ErrorCode::timeout,
               "the backend does not respond, so cached content cannot be confirmed: " + version.error().message);
 }

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from git_s3_test import proxy
+from hosts import Host
 from nodes import wait_for
 from ragfs_server import Server
 from redis_server import RedisServer
@@ -28,18 +29,28 @@ def s3_mount(endpoint: str, prefix: str = "p") -> dict:
                                                  "access_key_id": KEY, "secret_access_key_env": "SECRET"}}
 
 
-def command(folder, mount: dict, *arguments: str, data: str = "") -> str:
+def command(folder, mount: dict, *arguments: str, data: str = "", **variables: str) -> str:
     """Runs `ragfs` with one mount, and returns its standard error."""
     config = folder / "command.yaml"
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
     done = subprocess.run([BUILD / "ragfs", "-c", config, *arguments], input=data, capture_output=True, text=True,
-                          env={**os.environ, "SECRET": SECRET}, timeout=120)
+                          env={**os.environ, "SECRET": SECRET, **variables}, timeout=120)
     assert done.returncode == 0, done.stderr
     return done.stderr
 
 
-def serve(mount: dict, redis: RedisServer | None = None) -> Server:
-    cache = {"prefetch": {"enabled": False}}
+@pytest.fixture(params=["embedded", "redis"])
+def provider(request):
+    """The cache settings for a provider in the server's process, and for a remote one."""
+    if request.param == "embedded":
+        yield {}
+        return
+    with RedisServer() as redis:
+        yield {"provider": "redis", "redis": {"endpoints": [redis.url]}}
+
+
+def serve(mount: dict, redis: RedisServer | None = None, /, **cache) -> Server:
+    cache["prefetch"] = {"enabled": False}
     if redis:
         cache["coordination"] = {"redis": {"endpoints": [redis.url]}}
     return Server(mounts=f"      - {json.dumps(mount)}\n", cache=json.dumps(cache), environment={"SECRET": SECRET})
@@ -95,13 +106,13 @@ def test_the_first_read_of_a_small_file_is_one_request(minio, tmp_path):
             call(server, "files", "/e/missing", status=404)
 
 
-def test_a_write_elsewhere_does_not_cost_a_listing(minio):
+def test_a_write_elsewhere_does_not_cost_a_listing(minio, provider):
     def intercept(request, forward):
         if request.command == "PUT" and "/p/a/" in request.path:
             call(server, "files", "/b/0", b"x")
         return forward()
 
-    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store)) as server:
+    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
         for number in range(5):
             call(server, "files", f"/a/{number}", b"x")
             requests.clear()
@@ -109,7 +120,7 @@ def test_a_write_elsewhere_does_not_cost_a_listing(minio):
             assert number == 0 or not [r for r in requests if "a%2F" in r]
 
 
-def test_a_directory_of_50000_entries_proves_absence(minio):
+def test_a_directory_of_50000_entries_proves_absence(minio, provider):
     def intercept(request, forward):  # storing that many objects would take minutes
         query = dict(part.partition("=")[::2] for part in request.path.partition("?")[2].split("&"))
         if query.get("prefix") != "p%2Fbig%2F" or "delimiter" not in query:
@@ -121,7 +132,7 @@ def test_a_directory_of_50000_entries_proves_absence(minio):
         page += more if first < 49_000 else "<IsTruncated>false</IsTruncated>"
         return 200, [], f"<ListBucketResult>{page}</ListBucketResult>".encode()
 
-    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store)) as server:
+    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
         for number in range(15):
             call(server, "stat", f"/big/missing{number}", status=404)
         for written in (f"/big/{7:036}/message", "/big/new/message"):
@@ -170,6 +181,23 @@ def test_cached_reads_fail_soon_while_the_store_hangs(minio):
 
 
 @pytest.mark.full
+def test_a_slow_store_fails_no_read(minio, tmp_path):
+    delay_s = 0
+
+    def intercept(_, forward):
+        time.sleep(delay_s)
+        return forward()
+
+    targets = [("files", "/d/f"), ("stat", "/d/f"), ("directories", "/d")]
+    with proxy(minio, intercept) as store, serve(s3_mount(store)) as server, ThreadPoolExecutor() as pool:
+        call(server, "files", "/d/f", b"x")
+        for delay_s in (0, 3.5, 6):
+            time.sleep(2.1)  # the epoch lease
+            list(pool.map(lambda target: call(server, *target), targets))
+        command(tmp_path, s3_mount(store), "ls", "/t/d")
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("cause", ["restart", "outage", "no Redis", "spelling"])
 def test_repeated_faults_do_not_delay_the_recovery(minio, tmp_path, cause):
     with RedisServer() as redis, serve(s3_mount(minio), None if cause == "spelling" else redis) as server:
@@ -178,7 +206,8 @@ def test_repeated_faults_do_not_delay_the_recovery(minio, tmp_path, cause):
             if cause == "spelling":
                 command(tmp_path, s3_mount(minio.replace("127.0.0.1", "localhost")), "write", "/t/f", data=content)
             elif cause == "no Redis":
-                command(tmp_path, s3_mount(minio), "write", "/t/f", data=content)
+                with Host() as host:
+                    host.call(command, tmp_path, s3_mount(minio), "write", "/t/f", data=content, **host.variables)
                 call(server, "files", "/other", b"x")
             else:
                 call(server, "files", "/f", content.encode())
