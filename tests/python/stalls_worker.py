@@ -75,7 +75,7 @@ class Proxied:
         self.parameters.update(settings)
         self.client = new_client(**(config or {}))
         self.client.mount(self.type, "/m", self.parameters)
-        self.client.write("/m/f", b"old")
+        self.client.write("/m/f", b"old", ctx=UNLOCKED)  # the wait for a new epoch would outlast a short lock
 
     def interrupt(self, call, *arguments, **keywords) -> None:
         self.proxy.stall()
