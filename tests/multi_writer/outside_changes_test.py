@@ -131,11 +131,11 @@ def test_a_child_watches_the_mounted_directory_after_a_change_of_the_working_dir
 @pytest.mark.serial
 def test_at_most_half_of_the_watches_are_used(tmp_path, stack):
     def watches(node: Node) -> int:
-        count = 0
+        lines = set()  # a duplicated descriptor lists the same watches
         for file in Path(f"/proc/{node.pid}/fdinfo").iterdir():
             with contextlib.suppress(FileNotFoundError):
-                count += file.read_text().count("inotify wd:")
-        return count
+                lines.update(file.read_text().splitlines())
+        return sum(line.startswith("inotify wd:") for line in lines)
 
     host = stack.enter_context(Host())
     host.set_kernel_file("/proc/sys/fs/inotify/max_user_watches", "1024")
