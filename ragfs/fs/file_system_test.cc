@@ -340,7 +340,7 @@ TEST(Grep, IgnoreFilesFollowGit) {
                            "/r/d/deep.tmp", "/r/d/back.tmp", "/r/{a}", "/r/later.txt"}) {
     fs.put(path, "needle\n");
   }
-  fs.put("/r/.gitignore", "# comment\n*.log\n!keep.log\nbuild/\n/top\nd/only\n*.tmp\n{a}\n\n   \n[\n");
+  fs.put("/r/.gitignore", "# comment\n*.log\n!keep.log\nbuild/\n/top\nd/only\n*.tmp\n\\{a\\}\n\n   \n[\n");
   fs.put("/r/d/.gitignore", "!back.tmp\r\n");
   fs.put("/r/.ignore", "later.txt\n");
   std::vector<std::string> files;

@@ -7,20 +7,6 @@
 namespace ragfs {
 namespace {
 
-// Braces are literal characters in gitignore patterns.
-std::string escape_braces(std::string_view pattern) {
-  std::string text;
-  bool escaped = false;
-  bool in_class = false;
-  for (const char c : pattern) {
-    if (!escaped && !in_class && (c == '{' || c == '}')) text += '\\';
-    in_class = !escaped && (c == '[' || (in_class && c != ']'));
-    escaped = !escaped && c == '\\';
-    text += c;
-  }
-  return text;
-}
-
 std::string_view trim(std::string_view line) {
   if (line.ends_with('\r')) line.remove_suffix(1);
   while (line.ends_with(' ') && !line.ends_with("\\ ")) line.remove_suffix(1);
@@ -45,7 +31,8 @@ IgnoreRules IgnoreRules::parse(std::string_view text) {
     // A leading or inner slash anchors the pattern to this directory. Other patterns match at any depth.
     // The leading slash need not be removed, because GlobPattern ignores empty components.
     const bool anchored = line.find('/') != std::string_view::npos;
-    Result<GlobPattern> pattern = GlobPattern::parse((anchored ? "" : "**/") + escape_braces(line));
+    // Braces list alternatives, as in ripgrep and upstream. Git would take them literally.
+    Result<GlobPattern> pattern = GlobPattern::parse((anchored ? "" : "**/") + std::string(line));
     if (pattern) rules.rules_.push_back({std::move(*pattern), keep, only_dirs});
   }
   return rules;

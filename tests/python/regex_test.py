@@ -141,6 +141,13 @@ def test_ignore_rules_match_characters(tmp_path):
     assert [line.split(":")[0] for line in grep(tmp_path, "needle").stdout.split()] == ["/b.txt", "/甲乙.md"]
 
 
+def test_braces_in_ignore_rules_list_alternatives(tmp_path):
+    for name in ("a.md", "b.txt", "c.log", "{a}.md"):
+        (tmp_path / name).write_text("needle")
+    (tmp_path / ".ignore").write_text("*\n!*.{md,txt}\n\\{a\\}.md\n")
+    assert [line.split(":")[0] for line in grep(tmp_path, "needle").stdout.split()] == ["/a.md", "/b.txt"]
+
+
 @pytest.mark.integration
 def test_generated_patterns_agree_with_upstream(upstream_module):
     generator = Generator(stress_seed(1))
