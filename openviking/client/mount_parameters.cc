@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cstdint>
 #include <nlohmann/json.hpp>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -139,17 +138,15 @@ void parse_s3fs(const Json& parameters, S3Section& s3) {
 }
 
 // The parameters of upstream's own caches in s3fs and sqlfs bound how long an outside change stays unnoticed.
+// They can only shorten `revalidate_ms`, because those caches hold no file contents.
 Result<void> parse_cache_parameters(const Json& parameters, std::initializer_list<const char*> ttl_keys,
                                     MountConfig& mount) {
-  constexpr int64_t kMaxTtlSecs = 86'400;
   mount.cache = mount.cache && read_flag(parameters, "cache_enabled", true);
-  std::optional<int64_t> shortest_secs;
   for (const char* key : ttl_keys) {
     int64_t secs = 0;  // selects the default, as in upstream
     if (auto read = read_integer(parameters, key, secs); !read) return read;
-    if (secs > 0) shortest_secs = std::min(shortest_secs.value_or(kMaxTtlSecs), secs);
+    if (secs > 0 && secs <= mount.revalidate_ms / 1000) mount.revalidate_ms = secs * 1000;
   }
-  if (shortest_secs) mount.revalidate_ms = *shortest_secs * 1000;
   return {};
 }
 

@@ -23,6 +23,10 @@ def test_local_workspace(name, module):
     run_script("workspaces_worker.py", name, module=module)
 
 
+def test_a_long_ttl_of_listings_does_not_keep_file_contents(module):
+    run_script("workspaces_worker.py", "long_listing_ttl", module=module)
+
+
 @pytest.mark.integration
 def test_s3_parameters(minio, module):
     run_script("workspaces_worker.py", "s3_parameters", bucket(minio), module=module)

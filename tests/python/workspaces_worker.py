@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import sqlite3
 import sys
 import time
@@ -82,6 +83,18 @@ def cache_parameters():
             database.execute("DELETE FROM files WHERE path = '/f'")
         time.sleep(1.1 * parameters.get("cache_ttl_seconds", 0))
         assert not is_listed(), name
+
+
+def long_listing_ttl():
+    (ROOT / "ragfs.yaml").write_text("python: {revalidate_ms: 200}")
+    os.environ["RAGFS_CONFIG"] = str(ROOT / "ragfs.yaml")
+    client = mount("sqlfs", db_path=str(ROOT / "db"), cache_ttl_seconds=3600)
+    client.write("/local/f", b"old")
+    assert client.read("/local/f") == b"old"
+    with contextlib.closing(sqlite3.connect(ROOT / "db")) as database, database:
+        database.execute("UPDATE files SET data = ?, size = 5 WHERE path = '/f'", (b"newer",))
+    time.sleep(0.3)
+    assert client.read("/local/f") == b"newer"
 
 
 def s3_parameters(s3):
