@@ -15,6 +15,15 @@ namespace {
 // A listing is dropped whenever it grows to a multiple of this. Otherwise an import into one directory would take
 // quadratic time for a listing that is never read.
 constexpr size_t kDropEveryEntries = 1'000;
+constexpr int64_t kListingPollTimeoutMs = 100;
+
+bool may_hold_listing_above(MountState& mount, CoherenceDomain& domain, PathView path) {
+  while (!path.is_root()) {
+    path = path.parent();
+    if (domain.tiers().may_hold_in_memory(MountPath(mount, path).at, ObjectKind::listing)) return true;
+  }
+  return false;
+}
 
 FileInfo object_store_directory(PathView path) {
   return {.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
@@ -60,6 +69,9 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
   const FileSystemTraits& traits = mount.backend().traits();
   if (traits.type != "s3fs" || !domain.tiers().has_memory_tier() || path.is_root() || !mount.serves(path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
+  // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
+  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path))
+    (void)MountPath(mount, path).at.make_current(Deadline::in_ms(kListingPollTimeoutMs));
   before_ = log_.now();
   if (collect()) return;
   before_ = Stamp();

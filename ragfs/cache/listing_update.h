@@ -20,7 +20,7 @@ namespace ragfs {
 
 class ListingUpdate {
  public:
-  // Call with the mutation's locks, before its intent. Never blocks. The arguments must outlive this object.
+  // Call with the mutation's locks, before its intent. May poll the log. The arguments must outlive this object.
   ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path);
 
   // True if the listings showed that the path did not exist.

@@ -46,7 +46,7 @@ def provider(request):
         yield {}
         return
     with RedisServer() as redis:
-        yield {"provider": "redis", "redis": {"endpoints": [redis.url]}}
+        yield {"provider": "redis", "redis": {"endpoints": [redis.url]}, "coordination": {"read_lease_ms": 200}}
 
 
 def serve(mount: dict, redis: RedisServer | None = None, /, **cache) -> Server:
@@ -114,6 +114,8 @@ def test_a_write_elsewhere_does_not_cost_a_listing(minio, provider):
 
     with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
         for number in range(5):
+            if number == 4:
+                time.sleep(1.5)  # the read lease ends
             call(server, "files", f"/a/{number}", b"x")
             requests.clear()
             assert len(json.loads(call(server, "directories", "/a"))["files"]) == number + 1
