@@ -5,12 +5,14 @@
 #include <algorithm>
 #include <cerrno>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
 #include "ragfs/build_config.h"
 #include "ragfs/encryption/encrypted_file_system.h"
+#include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/runtime/factories.h"
 
@@ -19,14 +21,43 @@ namespace {
 
 constexpr std::string_view kShapeMismatch = "backend storage shape mismatch";
 
-// Older releases of OpenViking encrypted files without writing a guard file.
-Result<void> check_no_encrypted_files(FileSystem& backend) {
+// Like sample_storage(), but a file counts as plaintext unless a valid header follows its magic number.
+Result<StorageSample> sample_headers(FileSystem& backend, size_t max_files) {
+  constexpr size_t kVersionOffset = 4;
+  constexpr size_t kNonceSizeOffset = 10;
+  Result<StorageSample> sample = sample_storage(backend, max_files);
+  if (!sample) return sample;
+  for (Path& path : std::exchange(sample->sealed, {})) {
+    const Result<Bytes> start = backend.read(Context(), path, 0, kSealedOverheadBytes);
+    if (!start && is_absence(start.error().code)) continue;
+    if (!start) return std::unexpected(start.error());
+    const std::string_view header = start->view();
+    const bool is_valid = header.size() == kSealedOverheadBytes && header[kVersionOffset] == 1 &&
+                          header.substr(kNonceSizeOffset, 2) == std::string_view("\0\x0c", 2);
+    (is_valid ? sample->sealed : sample->plaintext).push_back(std::move(path));
+  }
+  return sample;
+}
+
+// Older releases of OpenViking encrypted files without writing a guard file. But any client can also upload ciphertext
+// to unencrypted storage, so a mixture is neither rejected nor marked.
+// Errors: config if all sampled files are encrypted.
+Result<bool> may_mark_unencrypted(FileSystem& backend) {
   constexpr size_t kSampledFiles = 16;
-  const Result<StorageSample> sample = sample_storage(backend, kSampledFiles);
-  if (!sample && sample.error().code != ErrorCode::permission_denied) return std::unexpected(sample.error());
-  if (!sample || sample->sealed.empty()) return {};
-  return fail(ErrorCode::config, fmt::format("{} for '{}': {} is encrypted, and no root key was given", kShapeMismatch,
-                                             backend.traits().type, sample->sealed[0].text()));
+  constexpr size_t kSampledFilesBeforeRejecting = 1000;
+  Result<StorageSample> sample = sample_headers(backend, kSampledFiles);
+  if (!sample && sample.error().code == ErrorCode::permission_denied) return true;
+  if (sample && sample->sealed.size() == kSampledFiles) sample = sample_storage(backend, kSampledFilesBeforeRejecting);
+  if (!sample) return std::unexpected(sample.error());
+  if (sample->sealed.empty()) return true;
+  const std::string problem = fmt::format(
+      "{} is encrypted, and no root key was given; if the storage is not encrypted, create an empty {} in its root",
+      sample->sealed[0].text(), kStorageGuardName);
+  if (sample->plaintext.empty()) {
+    return fail(ErrorCode::config, fmt::format("{} for '{}': {}", kShapeMismatch, backend.traits().type, problem));
+  }
+  warn(problem);
+  return false;
 }
 
 // The guard file, at the root of a backend, shows whether the storage is encrypted (docs/internals/formats.md). An
@@ -43,7 +74,9 @@ Result<void> make_guard_file(FileSystem& file_system, FileSystem& backend) {
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
-  if (auto plain = check_no_encrypted_files(backend); !plain) return plain;
+  const Result<bool> may_mark = may_mark_unencrypted(backend);
+  if (!may_mark) return std::unexpected(may_mark.error());
+  if (!*may_mark) return {};
   Result<void> created = file_system.create(Context(), guard);
   if (created) return {};
   const ErrorCode code = created.error().code;

@@ -12,6 +12,7 @@
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/cli/tree_copy.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
@@ -70,6 +71,41 @@ class InTreeCopier final : public Copier {
     return {};
   }
 
+  // tree() hides all internal names, but only lock files are ours. Adds the others, so that the copy reports them.
+  Result<void> list_reserved_names(Instance& instance) {
+    std::set<Path> pending = {Path(root_)};
+    for (const auto& [dir, children] : listings_) {
+      for (const FileInfo& child : children) {
+        if (!child.is_dir()) continue;
+        if (const Result<Path> path = Path::join(dir, child.name)) pending.insert(*path);
+      }
+    }
+    const auto add = [&](const Path& dir, const std::vector<FileInfo>& entries) {
+      for (const FileInfo& info : entries) {
+        if (is_internal_name(info.name) && (info.is_dir() || !is_lock_file_name(info.name)))
+          listings_[dir].push_back(info);
+      }
+    };
+    // Saves a request per directory where the backend supports it.
+    if (const Result<Mount> mount = instance.table().mount_of(root_)) {
+      Result<std::vector<DirectoryListing>> below =
+          mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), pending.size());
+      for (const auto& [within, entries] : std::move(below).value_or(std::vector<DirectoryListing>())) {
+        const Result<Path> dir = Path::concat(mount->path, within);
+        if (!dir) continue;
+        const Result<Mount> owner = instance.table().mount_of(*dir);
+        if (owner && owner->path == mount->path && pending.erase(*dir) > 0) add(*dir, entries);
+      }
+    }
+    for (const Path& dir : pending) {
+      if (unreadable_.contains(dir) || !instance.table().mount_of(dir) || instance.is_control(dir)) continue;
+      const Result<std::vector<FileInfo>> entries = fs_.read_internal_dir(context_, dir);
+      if (!entries && !is_absence(entries.error().code)) return std::unexpected(entries.error());
+      if (entries) add(dir, *entries);
+    }
+    return {};
+  }
+
   Result<std::vector<FileInfo>> list_source(PathView dir) override {
     if (unreadable_.contains(Path(dir))) {
       return fail(ErrorCode::permission_denied, fmt::format("{}: skipped", dir.text()));
@@ -78,7 +114,9 @@ class InTreeCopier final : public Copier {
     return found == listings_.end() ? std::vector<FileInfo>() : found->second;
   }
 
-  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& /*info*/) override { return ""; }
+  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& info) override {
+    return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
+  }
 
   // A copied child creates its parent, so most directories need no request.
   Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
@@ -132,7 +170,9 @@ CopyCounts copy_directory(Session& session, Instance& instance, const Context& c
     return {.failed = 1, .code = session.console().report("cp", ErrorCode::invalid_operation, message)};
   }
   InTreeCopier copier(instance.fs(), context, from);
-  if (const Result<void> listed = copier.list_tree(); !listed) {
+  Result<void> listed = copier.list_tree();
+  if (listed) listed = copier.list_reserved_names(instance);
+  if (!listed) {
     return {.failed = 1, .code = report_path_error(session, "cp", from, listed.error())};
   }
   // A copy onto an ancestor can replace its own sources, so the order matters.
@@ -192,7 +232,7 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
           json["files"] = counts.files;
           json["directories"] = counts.directories;
           json["bytes"] = counts.bytes;
-          json["failed"] = counts.failed;
+          json["failed"] = counts.failed + counts.ignored;
           session.console().print_json(std::move(json));
         } else if ((counts.failed > 0 || counts.stopped) && counts.files + counts.directories > 0) {
           const std::string state = counts.stopped ? "stopped early"

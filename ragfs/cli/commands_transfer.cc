@@ -136,7 +136,19 @@ class Exporter final : public Copier {
   Exporter(Instance& instance, const Context& context, const HostDirectory& host)
       : instance_(instance), context_(context), host_(host) {}
 
-  Result<std::vector<FileInfo>> list_source(PathView dir) override { return instance_.fs().read_dir(context_, dir); }
+  // read_dir() hides all internal names, but only lock files are ours. read_internal_dir() lacks the mount points.
+  Result<std::vector<FileInfo>> list_source(PathView dir) override {
+    if (!instance_.table().mount_of(dir)) return instance_.fs().read_dir(context_, dir);
+    Result<std::vector<FileInfo>> stored = instance_.fs().read_internal_dir(context_, dir);
+    if (stored)
+      std::erase_if(*stored, [](const FileInfo& info) { return is_lock_file_name(info.name) && !info.is_dir(); });
+    if (instance_.table().mounts_below(dir).empty()) return stored;
+    if (!stored && !is_absence(stored.error().code)) return stored;
+    Result<std::vector<FileInfo>> entries = instance_.fs().read_dir(context_, dir);
+    if (entries && stored)
+      std::ranges::copy_if(*stored, std::back_inserter(*entries), is_internal_name, &FileInfo::name);
+    return entries;
+  }
 
   std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
     if (info.kind == FileKind::other) return kSpecialFileReason;

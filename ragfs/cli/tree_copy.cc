@@ -14,6 +14,7 @@
 #include "ragfs/cli/progress.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs::cli {
 namespace {
@@ -64,6 +65,7 @@ class TreeCopy {
     Path path;
     Error error;
     bool is_warning = false;
+    bool omits_data = false;
   };
 
   struct TaskResult {
@@ -96,7 +98,7 @@ class TreeCopy {
       for (const Notice& notice : notices) {
         if (notice.is_warning) {
           session_.console().warn(options_.command, notice.error.message);
-          is_incomplete = is_incomplete || notice.error.message.ends_with(kSpecialFileReason);
+          is_incomplete = is_incomplete || notice.omits_data;
         } else {
           code = first_failure(code, report_path_error(session_, options_.command, notice.path, notice.error));
         }
@@ -238,7 +240,8 @@ class TreeCopy {
     const std::string_view reason = copier_.reason_to_ignore(*from, child);
     if (reason.empty()) return false;
     const Error warning{ErrorCode::not_supported, fmt::format("{}: ignored: {}", from->text(), reason)};
-    result.notices.push_back({*from, warning, /*is_warning=*/true});
+    const bool is_foreign = is_internal_name(child.name) && (child.is_dir() || !is_lock_file_name(child.name));
+    result.notices.push_back({*from, warning, /*is_warning=*/true, is_foreign || reason == kSpecialFileReason});
     return true;
   }
 

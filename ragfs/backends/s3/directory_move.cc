@@ -11,6 +11,9 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
+
+bool is_own_object(std::string_view name);  // key_codec.cc
+
 namespace {
 
 // The contents of move markers. They are not empty, because some stores drop empty objects. Their sizes must differ,
@@ -25,7 +28,7 @@ bool is_directory_marker(const ListedObject& object) { return object.key.ends_wi
 // Such objects are deleted with the source, but not copied. A copied lock file would block the repeated move.
 bool is_bookkeeping(const ListedObject& object) {
   const std::string_view name = std::string_view(object.key).substr(object.key.rfind('/') + 1);
-  return is_lock_file_name(name) || name.starts_with(kReservedPrefix);
+  return is_lock_file_name(name) || is_own_object(name);
 }
 
 // A request that got no response may have been applied, or may still be.

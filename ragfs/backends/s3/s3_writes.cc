@@ -21,6 +21,9 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
+
+bool is_own_object(std::string_view name);  // key_codec.cc
+
 namespace {
 
 // Limits appends and partial writes, which hold the whole object in memory.
@@ -357,7 +360,8 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
       if (!below) return std::unexpected(below.error());
       for (const ListedObject& object : *below) {
         if (object.key == directory) continue;
-        if (!object.key.starts_with(directory + std::string(kReservedPrefix))) {
+        if (!object.key.starts_with(directory) ||
+            !is_own_object(std::string_view(object.key).substr(directory.size()))) {
           return fail_at(ErrorCode::directory_not_empty, path);
         }
         keys.push_back(object);
