@@ -11,9 +11,6 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
-
-bool is_own_object(std::string_view name);  // key_codec.cc
-
 namespace {
 
 // The contents of move markers. They are not empty, because some stores drop empty objects. Their sizes must differ,

@@ -10,12 +10,6 @@
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
-
-// Whether s3fs created `name`, the part of a key below some directory. Other programs can use kReservedPrefix too.
-bool is_own_object(std::string_view name);
-// Returns what to pass to ListingBuilder for a key or prefix, so that it hides only the objects of s3fs.
-std::string key_for_listing(std::string_view key);
-
 namespace {
 
 bool is_escape(std::string_view text, size_t at) {
@@ -61,15 +55,6 @@ bool is_own_object(std::string_view name) {
   constexpr std::string_view kMove = "move-################";
   constexpr std::string_view kProbe = "probe-########-####-####-####-############";  // a suffix may follow
   return std::ranges::equal(name, kMove, fits) || std::ranges::equal(name.substr(0, kProbe.size()), kProbe, fits);
-}
-
-std::string key_for_listing(std::string_view key) {
-  const size_t start = key.substr(0, key.size() - 1).rfind('/') + 1;
-  const std::string_view name = key.substr(start);
-  std::string listed(key);
-  // No path has a NUL, so the entry gets its unreadable_name(), which drops the NUL again.
-  if (name.starts_with(kReservedPrefix) && !is_own_object(name)) listed.insert(start, 1, '\0');
-  return listed;
 }
 
 std::string unreadable_name(std::string_view key) {

@@ -27,6 +27,9 @@ inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
 static_assert(kEpochRecordName.starts_with(kReservedPrefix));
 
+// Whether s3fs created `name`, the part of a key below some directory. Other programs can use kReservedPrefix too.
+bool is_own_object(std::string_view name);
+
 // Starts the name under which a listing shows a key that no path reaches. Any access to that name is denied, so
 // commands report the key instead of omitting it.
 inline constexpr std::string_view kUnreadablePrefix = "ragfs-s3-unreadable-";

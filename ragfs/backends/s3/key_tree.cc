@@ -4,8 +4,6 @@
 
 namespace ragfs::s3 {
 
-std::string key_for_listing(std::string_view key);  // key_codec.cc
-
 ListingBuilder* KeyTree::directory(std::string_view prefix) {
   if (const auto it = directories_.find(std::string(prefix)); it != directories_.end()) return &it->second;
   std::string key = codec_.base();
@@ -14,7 +12,7 @@ ListingBuilder* KeyTree::directory(std::string_view prefix) {
         key.starts_with(root_) ? &directories_.try_emplace(key, codec_).first->second : nullptr;
     const size_t slash = prefix.find('/', start);
     if (slash == std::string_view::npos) return entries;
-    if (entries != nullptr) entries->add_directory(key_for_listing(prefix.substr(0, slash + 1)));
+    if (entries != nullptr) entries->add_directory(prefix.substr(0, slash + 1));
     const std::optional<std::string> name = codec_.name(prefix.substr(start, slash - start));
     if (!name) return nullptr;
     key += codec_.encode(*name) + "/";
@@ -26,10 +24,7 @@ bool KeyTree::add(const std::vector<ListedObject>& objects) {
   for (const ListedObject& object : objects) {
     ListingBuilder* const entries = directory(std::string_view(object.key).substr(0, object.key.rfind('/') + 1));
     // A key that ends in '/' is a directory marker. It creates its directory and adds no file.
-    if (entries == nullptr || object.key.ends_with('/')) continue;
-    ListedObject listed = object;
-    listed.key = key_for_listing(object.key);
-    entries->add_file(listed);
+    if (entries != nullptr && !object.key.ends_with('/')) entries->add_file(object);
   }
   key_count_ += objects.size();
   if (!objects.empty()) last_key_ = objects.back().key;

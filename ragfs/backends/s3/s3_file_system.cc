@@ -14,9 +14,6 @@
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
-
-std::string key_for_listing(std::string_view key);  // key_codec.cc
-
 namespace {
 
 // How long a timed-out write may still take effect. Proxies and stores typically abandon a request after 60 s.
@@ -402,11 +399,9 @@ Result<bool> S3FileSystem::list_prefix(const Context& ctx, const std::string& pr
   std::vector<std::string> prefixes;
   bool is_too_large = false;
   const Result<void> listed = bucket_.list(ctx, prefix, true, [&](ListingPage&& page) {
-    for (ListedObject& object : page.objects) {
+    for (const ListedObject& object : page.objects) {
       exists = true;
-      if (object.key == prefix) continue;
-      object.key = key_for_listing(object.key);
-      entries.add_file(object);
+      if (object.key != prefix) entries.add_file(object);
     }
     std::ranges::move(page.prefixes, std::back_inserter(prefixes));
     // A hierarchical store needs one more request per subdirectory, below.
@@ -420,7 +415,7 @@ Result<bool> S3FileSystem::list_prefix(const Context& ctx, const std::string& pr
   const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefix, prefixes);
   if (!dropped) return std::unexpected(dropped.error());
   for (const std::string& child : prefixes) {
-    if (child != prefix) entries.add_directory(key_for_listing(child));
+    if (child != prefix) entries.add_directory(child);
   }
   return exists || !prefixes.empty();
 }

@@ -21,9 +21,6 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
-
-bool is_own_object(std::string_view name);  // key_codec.cc
-
 namespace {
 
 // Limits appends and partial writes, which hold the whole object in memory.
