@@ -147,6 +147,7 @@ struct Peer {
   const char* cache = "";
   bool nested = false;  // mounts the directory that contains the file, instead of its parent
   bool has_hits = true;
+  bool checks_versions = false;  // for each read
 
   std::string file() const { return nested ? "/f" : "/sub/f"; }
 };
@@ -158,7 +159,7 @@ struct PeerPair {
 void PrintTo(const PeerPair& pair, std::ostream* out) { *out << pair.name; }
 
 constexpr Peer kUncachedPeer{.cache = "      enabled: false\n", .has_hits = false};
-constexpr Peer kSharedPeer{.cache = "      shared: true\n"};
+constexpr Peer kSharedPeer{.cache = "      shared: true\n", .checks_versions = true};
 
 class TwoProcesses : public InstanceFixture, public ::testing::WithParamInterface<PeerPair> {
  protected:
@@ -167,7 +168,8 @@ class TwoProcesses : public InstanceFixture, public ::testing::WithParamInterfac
     shown = peer.nested ? "/sub" : "";
     auto instance = open(config(peer.cache));
     if (!instance || read(*instance, peer.file()) != "old") return nullptr;
-    return !peer.has_hits || hits_eventually(*instance, peer.file()) ? std::move(instance) : nullptr;
+    const auto is_hit = peer.checks_versions ? reuses_entry : hits;
+    return !peer.has_hits || hits_eventually(*instance, peer.file(), is_hit) ? std::move(instance) : nullptr;
   }
 };
 

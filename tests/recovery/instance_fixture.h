@@ -81,9 +81,9 @@ class InstanceFixture : public ::testing::Test {
     return reused_entries(instance) > before;
   }
   // Waits until a read of `path` is a hit.
-  static bool hits_eventually(Instance& instance, std::string_view path) {
+  static bool hits_eventually(Instance& instance, std::string_view path, decltype(&hits) is_hit = hits) {
     const Deadline deadline = Deadline::in_ms(20'000);
-    while (!hits(instance, path)) {
+    while (!is_hit(instance, path)) {
       if (deadline.expired()) return false;
       (void)::poll(nullptr, 0, 5);
     }
