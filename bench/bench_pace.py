@@ -131,7 +131,8 @@ def run_once(stack: contextlib.ExitStack, options) -> dict:
     writer = start("writer", {"coordination": {"redis": redis}})
     for name, cache in providers.items():
         progress(f"reading {len(paths)} files into {name}")
-        first = start(f"first-{name}", cache)
+        # The fill saturates the machine. With the default timeout, the provider would not get all files.
+        first = start(f"first-{name}", {**cache, "operation_timeout_ms": 5000})
         first.read_all(paths)
         if name != "mooncake":  # Mooncake keeps the objects in the memory of its clients
             first.stop()

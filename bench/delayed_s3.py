@@ -129,6 +129,7 @@ class DelayedBucket:
         for command in (["mkdir", f"/{directory}", *markers], ["import", folder, f"/{directory}"]):
             run([BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
                 env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint})
+        self.set_object(".ragfs-s3-epoch", None)  # the servers would warn that their prefixes are inside another tree
 
     def clone(self, directory: str, target: str) -> None:
         """Copies an uploaded directory by linking MinIO's files. Uploading each copy would take minutes."""
