@@ -43,8 +43,9 @@ void EpochTracker::renew_in_background() {
 Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_ns, const LogSession* failed,
                                                                     Deadline deadline) {
   Result<std::shared_ptr<LogSession>> result;
-  const bool must_acquire = source_->note_write();
+  bool must_acquire = false;
   const auto current_suffices = [&] {
+    must_acquire = source_->note_write();
     if (must_acquire) return false;
     result = follower_.session();
     const LogSession* const session = result->get();
@@ -57,6 +58,10 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
     // A missing record grants a lease that ends at the time of the request, which may equal `at_ns`.
     if (result && (!(*result)->grant.may_write || (*result)->epoch_lease_until_ns < at_ns)) {
       result = fail(ErrorCode::unavailable, "the epoch record does not permit writes yet");
+    }
+    // A command may join its log only now. The first reply is a gap, which would keep this write from being cached.
+    if (must_acquire && result && (*result)->grant.log != nullptr && follower_.needs_new_floor()) {
+      follower_.raise_floor(**result, LogFollower::kRequestTimeoutMs, deadline);
     }
   });
   if (!entered) return fail(ErrorCode::timeout, "timed out while waiting for the epoch record");

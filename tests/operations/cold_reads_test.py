@@ -157,4 +157,5 @@ def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
         assert not sent.of("GET", ".md"), "the disk tier has the files that earlier processes wrote"
         sent.clear()
         assert request("/api/v1/files?path=/large.txt") == large
-        assert len(sent.of("GET", "large.txt")) == 2 and len(sent.of("HEAD", "large.txt")) <= 5
+        # The first GET would have been enough for a small file. Two chunks follow.
+        assert len(sent.of("GET", "large.txt")) == 3 and len(sent.of("HEAD", "large.txt")) <= 5

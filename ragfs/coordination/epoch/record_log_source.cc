@@ -103,6 +103,7 @@ class RecordLogSource final : public LogSource {
       if (!is_blocked) {
         warn_if_unannounced(deadline);
         grant->renews_soon = is_unsettled();
+        if (need == LogNeed::write) has_granted_write_ = true;
         return grant;
       }
       if (Result<void> waited = wait_while_pending(deadline); !waited) return std::unexpected(waited.error());
@@ -110,7 +111,8 @@ class RecordLogSource final : public LogSource {
   }
 
   bool note_write() override {
-    return written_at_ns_.exchange(now_ns(), std::memory_order_relaxed) == kLongAgoNs && options_.is_short_lived;
+    written_at_ns_.store(now_ns(), std::memory_order_relaxed);
+    return options_.is_short_lived && !has_granted_write_;  // its first write may have to create the record
   }
 
  private:
@@ -373,6 +375,7 @@ class RecordLogSource final : public LogSource {
   std::optional<EpochRecord> own_claim_;  // names this node's own log, or none if its last test failed
   std::string swap_error_;                // of the last swap that failed
   std::atomic<int64_t> written_at_ns_{kLongAgoNs};
+  std::atomic<bool> has_granted_write_{false};
   int64_t contested_at_ns_ = kLongAgoNs;  // when this node last saw a challenge, or replaced another node's log
   int64_t claim_seen_ns_ = 0;             // when a reply first had the present claim
   int64_t next_claim_test_ns_ = 0;
