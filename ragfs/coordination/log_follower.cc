@@ -238,7 +238,7 @@ void LogFollower::require_new_floor() {
 
 bool LogFollower::needs_new_floor() const {
   const MutexLock lock(mutex_);
-  return floors_raised_ != floors_required_;
+  return options_.caches && floors_raised_ != floors_required_;
 }
 
 bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
