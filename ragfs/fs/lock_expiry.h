@@ -37,7 +37,8 @@ inline Deadline lock_deadline(const Context& ctx) {
 }
 
 // Errors: lock_conflict if the call's path lock has expired.
-inline Result<void> check_lock(const Context& ctx) {
+// If it is inlined in a sanitizer build, GCC 12 gives a false -Warray-bounds warning.
+[[gnu::noinline]] inline Result<void> check_lock(const Context& ctx) {
   if (!lock_deadline(ctx).expired()) return {};
   return fail_client_safe(ErrorCode::lock_conflict, "the operation was stopped, because its path lock has expired");
 }
