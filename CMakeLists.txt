@@ -81,21 +81,21 @@ ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_red
 if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
-ragfs_library(runtime ragfs/runtime PROFILE cold
+ragfs_library(runtime "ragfs/runtime;ragfs/runtime/*" PROFILE cold
               DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_locks_redis
                    ragfs_coordination_host ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
                    ragfs_providers_dynamic PkgConfig::PROMETHEUS)
-ragfs_embed_text(ragfs_runtime docs/reference/metrics.md ragfs/runtime/metrics_page.h ragfs::metrics_reference)
-ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
+ragfs_embed_text(ragfs_runtime docs/reference/metrics.md ragfs/runtime/metrics/metrics_page.h ragfs::metrics_reference)
+ragfs_library(server "ragfs/server;ragfs/server/*" FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 if(RAGFS_HAVE_SERVER)
-  ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)
+  ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/dispatch/openapi.h ragfs::server::openapi_yaml)
   include(cmake/Console.cmake)
 endif()
-ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
-ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc ragfs/cli/server_client.cc
+ragfs_library(cli "ragfs/cli;ragfs/cli/*" PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
+ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/commands/serve.cc ragfs/cli/admin/server_client.cc
                 DEPS ragfs_server PkgConfig::CURL)
 
 add_executable(ragfs ragfs/cli/main.cc)

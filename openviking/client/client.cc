@@ -7,7 +7,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/upstream_cache.h"
 #include "ragfs/base/features.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 

@@ -13,8 +13,8 @@
 #include "openviking/client/client_reader.h"
 #include "openviking/client/client_writer.h"
 #include "openviking/client/options.h"
-#include "ragfs/runtime/admin.h"
-#include "ragfs/runtime/control_socket.h"
+#include "ragfs/runtime/admin/admin.h"
+#include "ragfs/runtime/admin/control_socket.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::openviking {

@@ -10,7 +10,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/runtime/instance.h"
-#include "ragfs/runtime/metrics_page.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
 
 namespace ragfs::openviking {
 

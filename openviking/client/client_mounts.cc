@@ -14,7 +14,7 @@
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 namespace {

@@ -13,7 +13,7 @@
 #include "openviking/client/client_metrics.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/runtime/metrics_page.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
 #include "tests/redis/redis_server.h"
 
 namespace ragfs::openviking {

@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/runtime/metrics_page.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
 
 namespace ragfs::openviking {
 namespace {

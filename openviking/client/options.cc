@@ -22,7 +22,7 @@
 #include "ragfs/config/overlay.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 namespace {

@@ -6,7 +6,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/clients/dynamic/provider_library.h"
 #include "ragfs/clients/redis/redis_client.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 

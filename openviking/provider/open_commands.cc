@@ -14,7 +14,7 @@
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
 namespace {

@@ -12,12 +12,12 @@
 
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
-#include "ragfs/cli/admin_options.h"
-#include "ragfs/cli/commands.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/options/admin_options.h"
+#include "ragfs/cli/options/storage_options.h"
+#include "ragfs/cli/options/url.h"
+#include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
-#include "ragfs/cli/storage_options.h"
-#include "ragfs/cli/text.h"
-#include "ragfs/cli/url.h"
 #include "ragfs/config/section_parser.h"
 
 namespace ragfs::cli {

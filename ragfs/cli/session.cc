@@ -9,8 +9,8 @@
 #include <filesystem>
 #include <utility>
 
+#include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
-#include "ragfs/cli/text.h"
 #include "ragfs/config/loader.h"
 
 namespace ragfs::cli {

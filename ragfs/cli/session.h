@@ -7,14 +7,14 @@
 #include <optional>
 #include <string>
 
-#include "ragfs/cli/console.h"
-#include "ragfs/cli/root_config.h"
+#include "ragfs/cli/options/root_config.h"
+#include "ragfs/cli/output/console.h"
 #include "ragfs/config.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
-#include "ragfs/runtime/admin.h"
+#include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::cli {

@@ -13,8 +13,8 @@
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/path_lock_file_system.h"
-#include "ragfs/runtime/factories.h"
-#include "ragfs/runtime/private_files.h"
+#include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/private_files.h"
 
 namespace ragfs {
 namespace {

@@ -17,8 +17,8 @@
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
 #include "ragfs/path.h"
-#include "ragfs/runtime/cache_layer.h"
-#include "ragfs/runtime/health_monitor.h"
+#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/mount_manager.h"
 
 namespace ragfs::redis {

@@ -13,7 +13,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/runtime/metrics_page.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
 
 namespace ragfs {
 namespace {

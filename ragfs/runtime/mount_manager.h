@@ -16,7 +16,7 @@
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/fs/operation_stats.h"
 #include "ragfs/path.h"
-#include "ragfs/runtime/cache_layer.h"
+#include "ragfs/runtime/caching/cache_layer.h"
 
 namespace ragfs {
 

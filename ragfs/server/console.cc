@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "ragfs/server/reply.h"
+#include "ragfs/server/routes/reply.h"
 
 namespace ragfs::server {
 namespace {

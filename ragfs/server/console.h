@@ -7,7 +7,7 @@
 #include <span>
 #include <string_view>
 
-#include "ragfs/server/http_message.h"
+#include "ragfs/server/http/http_message.h"
 
 namespace ragfs::server {
 

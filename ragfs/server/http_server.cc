@@ -10,8 +10,8 @@
 #include <future>
 #include <thread>
 
-#include "ragfs/runtime/private_files.h"
-#include "ragfs/server/connection.h"
+#include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/server/http/connection.h"
 
 namespace ragfs::server {
 

@@ -9,7 +9,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/encryption/key_ring.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::server {
 

@@ -10,7 +10,7 @@
 #include "ragfs/config/reload.h"
 #include "ragfs/error.h"
 #include "ragfs/runtime/instance.h"
-#include "ragfs/runtime/secret_files.h"
+#include "ragfs/runtime/setup/secret_files.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::server {

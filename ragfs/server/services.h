@@ -7,15 +7,15 @@
 #include <string>
 
 #include "ragfs/base/log.h"
-#include "ragfs/runtime/admin.h"
-#include "ragfs/runtime/control_socket.h"
+#include "ragfs/runtime/admin/admin.h"
+#include "ragfs/runtime/admin/control_socket.h"
 #include "ragfs/runtime/instance.h"
-#include "ragfs/server/connection_table.h"
-#include "ragfs/server/handle_table.h"
-#include "ragfs/server/http_counters.h"
-#include "ragfs/server/memory_budget.h"
-#include "ragfs/server/spool_budget.h"
-#include "ragfs/server/worker_pool.h"
+#include "ragfs/server/files/handle_table.h"
+#include "ragfs/server/http/http_counters.h"
+#include "ragfs/server/limits/connection_table.h"
+#include "ragfs/server/limits/memory_budget.h"
+#include "ragfs/server/limits/spool_budget.h"
+#include "ragfs/server/limits/worker_pool.h"
 
 namespace ragfs::server {
 

@@ -3,7 +3,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "ragfs/cli/text.h"
+#include "ragfs/cli/output/text.h"
 #include "tests/command_line/program.h"
 
 namespace ragfs::test {

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/server/caller.h"
+#include "ragfs/server/dispatch/caller.h"
 
 namespace {
 

@@ -8,7 +8,7 @@
 #include <fstream>
 #include <stdexcept>
 
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 #include "tests/plugins/mooncake_cluster.h"

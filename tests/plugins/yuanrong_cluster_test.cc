@@ -2,7 +2,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 #include "tests/plugins/yuanrong_worker.h"

@@ -4,7 +4,7 @@
 
 #include <thread>
 
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 #include "tests/plugins/real_engine_checks.h"

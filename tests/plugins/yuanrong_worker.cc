@@ -7,7 +7,7 @@
 #include <stdexcept>
 #include <utility>
 
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/runtime/setup/engine_configs.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "ragfs/config/loader.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/runtime/instance.h"
+#include "ragfs/runtime/setup/factories.h"
 #include "tests/redis/redis_fixture.h"
 
 namespace ragfs::redis_test {

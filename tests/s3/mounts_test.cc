@@ -7,7 +7,7 @@
 
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
-#include "ragfs/runtime/metrics_page.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
 #include "tests/s3/s3_fixture.h"
 
 namespace ragfs::s3_test {

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "ragfs/runtime/instance.h"
-#include "ragfs/server/dispatcher.h"
+#include "ragfs/server/dispatch/dispatcher.h"
 
 namespace ragfs::server {
 

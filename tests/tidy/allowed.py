@@ -27,8 +27,8 @@ THROWS = {
     "tests/sql/sql_server.cc": "fails the test if its server does not start",
     "ragfs/base/bytes.cc": "throws std::bad_alloc, like operator new",
     "ragfs/clients/redis/resp_command.cc": "reports an allocation failure in hiredis as operator new would",
-    "ragfs/server/connection_test.cc": "simulates an allocation failure",
-    "ragfs/server/grep_source_test.cc": "simulates a failure to allocate memory or start a thread",
+    "ragfs/server/http/connection_test.cc": "simulates an allocation failure",
+    "ragfs/server/files/grep_source_test.cc": "simulates a failure to allocate memory or start a thread",
 }
 
 # Sleeps that no pause point or condition variable can replace.

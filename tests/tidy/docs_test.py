@@ -88,13 +88,13 @@ def test_runbook_has_every_alert():
 
 def test_runbook_has_every_health_result():
     """The runbook quotes each reason of /health in bold."""
-    rules = source.text("ragfs/runtime/health_rules.cc")
+    rules = source.text("ragfs/runtime/health/health_rules.cc")
     reasons = set(re.findall(r'\((?:HealthState::)?(?:down|degraded),\s*"([^"]+)"', rules))
     reasons.update(*re.findall(r'\(down, \w+ \? "([^"]+)" : "([^"]+)"', rules))
-    reasons.update(re.findall(r'Reason = "([^"]+)"', source.text("ragfs/runtime/health_rules.h")))
+    reasons.update(re.findall(r'Reason = "([^"]+)"', source.text("ragfs/runtime/health/health_rules.h")))
     states = re.findall(r'case State::\w+: return "(\w+)"', source.text("ragfs/cache/provider.cc"))
     reasons.update(f"the disk is {state}" for state in states if state != "serving")
-    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"', source.text("ragfs/server/api_status.cc"))
+    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"', source.text("ragfs/server/routes/status.cc"))
     reasons.update(problem.replace("{}", "N") for problem in problems)
     assert len(reasons) >= 18, f"the detector found only {reasons}"
     assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/runbook.md"))) == set()

@@ -15,10 +15,10 @@
 #include <utility>
 
 #include "ragfs/base/random.h"
-#include "ragfs/cli/console.h"
-#include "ragfs/cli/progress.h"
+#include "ragfs/cli/output/console.h"
+#include "ragfs/cli/output/progress.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/setup/factories.h"
 #include "tools/stress/directory_view.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"

@@ -1,0 +1,247 @@
+// The `mv` and `cp` commands.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <vector>
+
+#include "ragfs/cli/commands/command_support.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/tree_copy.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/runtime/setup/factories.h"
+
+namespace ragfs::cli {
+namespace {
+
+// Returns the destination path. As with POSIX mv and cp, if `to` is an existing directory, the result is inside it.
+Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView from, PathView to) {
+  const auto existing = fs.stat(context, to);
+  // S3 credentials may allow writing a path but not listing it.
+  if (!existing && existing.error().code != ErrorCode::not_found &&
+      existing.error().code != ErrorCode::permission_denied) {
+    return std::unexpected(existing.error());
+  }
+  // A directory cannot be placed inside itself, and the root has no name to append.
+  if (!existing || !existing->is_dir() || from == to || from.is_root()) return Path(to);
+  return Path::join(to, from.name());
+}
+
+// Like resolve_target(), but returns `to` itself if the command repeats an interrupted move. On localfs and s3fs, a
+// move may take several steps. An interrupted one has already created `to`, and the rest must not go to a path inside.
+Result<Path> resolve_move_target(Instance& instance, const Context& context, PathView from, PathView to) {
+  Result<Path> target = resolve_target(instance.fs(), context, from, to);
+  const Result<Mount> mount = instance.table().mount_of(from);
+  if (!target || target->view() == to || !mount || !to.is_within(mount->path)) return target;
+  const auto in_mount = [&](PathView path) {
+    return Path::parse(path.text().substr(mount->path.view().is_root() ? 0 : mount->path.text().size()))
+        .value_or(Path());
+  };
+  for (const MountedBackend& mounted : instance.backends()) {
+    if (mounted.path != mount->path.text()) continue;
+    const Result<bool> unfinished = is_unfinished_move(*mounted.backend, context, in_mount(from), in_mount(to));
+    if (!unfinished) return std::unexpected(unfinished.error());
+    if (*unfinished) return Path(to);
+  }
+  return target;
+}
+
+// Copies within the tree, which a backend can do without transferring the data. The source is listed in advance: that
+// needs few requests, and the copy cannot find its own output.
+class InTreeCopier final : public Copier {
+ public:
+  InTreeCopier(FileSystem& fs, const Context& context, PathView root) : fs_(fs), context_(context), root_(root) {}
+
+  Result<void> list_tree() {
+    const TreeOptions options{
+        .show_hidden = true, .node_limit = {}, .level_limit = {}, .on_unreadable = [&](PathView dir) {
+          unreadable_.emplace(dir);
+        }};
+    Result<std::vector<TreeEntry>> entries = fs_.tree(context_, root_, options);
+    if (!entries) return std::unexpected(std::move(entries.error()));
+    for (TreeEntry& entry : *entries) {
+      // With the path of its mount, an entry can be too long. The copy reports the first such level.
+      const Result<Path> parent = Path::parse(std::string_view(entry.path).substr(0, entry.path.rfind('/')));
+      if (parent) listings_[*parent].push_back(std::move(entry.info));
+    }
+    return {};
+  }
+
+  // tree() hides all internal names, but only lock files are ours. Adds the others, so that the copy reports them.
+  Result<void> list_reserved_names(Instance& instance) {
+    std::set<Path> pending = {Path(root_)};
+    for (const auto& [dir, children] : listings_) {
+      for (const FileInfo& child : children) {
+        if (!child.is_dir()) continue;
+        if (const Result<Path> path = Path::join(dir, child.name)) pending.insert(*path);
+      }
+    }
+    const auto add = [&](const Path& dir, const std::vector<FileInfo>& entries) {
+      for (const FileInfo& info : entries) {
+        if (is_internal_name(info.name) && (info.is_dir() || !is_lock_file_name(info.name)))
+          listings_[dir].push_back(info);
+      }
+    };
+    // Saves a request per directory where the backend supports it.
+    if (const Result<Mount> mount = instance.table().mount_of(root_)) {
+      Result<std::vector<DirectoryListing>> below =
+          mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), pending.size());
+      for (const auto& [within, entries] : std::move(below).value_or(std::vector<DirectoryListing>())) {
+        const Result<Path> dir = Path::concat(mount->path, within);
+        if (!dir) continue;
+        const Result<Mount> owner = instance.table().mount_of(*dir);
+        if (owner && owner->path == mount->path && pending.erase(*dir) > 0) add(*dir, entries);
+      }
+    }
+    for (const Path& dir : pending) {
+      if (unreadable_.contains(dir) || !instance.table().mount_of(dir) || instance.is_control(dir)) continue;
+      const Result<std::vector<FileInfo>> entries = fs_.read_internal_dir(context_, dir);
+      if (!entries && !is_absence(entries.error().code)) return std::unexpected(entries.error());
+      if (entries) add(dir, *entries);
+    }
+    return {};
+  }
+
+  Result<std::vector<FileInfo>> list_source(PathView dir) override {
+    if (unreadable_.contains(Path(dir))) {
+      return fail(ErrorCode::permission_denied, fmt::format("{}: skipped", dir.text()));
+    }
+    const auto found = listings_.find(Path(dir));
+    return found == listings_.end() ? std::vector<FileInfo>() : found->second;
+  }
+
+  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& info) override {
+    return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
+  }
+
+  // A copied child creates its parent, so most directories need no request.
+  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
+    const auto is_readable = [&](const FileInfo& child) {
+      return !unreadable_.contains(*Path::join(dir.from, child.name));
+    };
+    const bool is_root = dir.from.view() == root_;
+    if (!is_root && std::ranges::any_of(children, is_readable)) return std::vector<FileInfo>();
+    Result<void> created;
+    if (!is_root) created = fs_.ensure_parent_dirs(context_, dir.to, kDefaultDirMode);
+    if (created) created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
+    if (!created && created.error().code == ErrorCode::already_exists) {
+      const Result<FileInfo> existing = fs_.stat(context_, dir.to);
+      if (existing && existing->is_dir()) created = {};
+    }
+    if (!created) return std::unexpected(std::move(created.error()));
+    return std::vector<FileInfo>();
+  }
+
+  std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
+    std::vector<CopyItem> items;
+    for (const CopyEntry& file : files) items.emplace_back(file.from.view(), file.to.view());
+    std::vector<Result<CopiedFile>> results;
+    for (const Result<WriteResult>& copied : fs_.copy_many(context_, items)) {
+      results.push_back(copied ? Result<CopiedFile>(CopiedFile{.bytes = copied->bytes})
+                               : std::unexpected(copied.error()));
+    }
+    return results;
+  }
+
+ private:
+  FileSystem& fs_;
+  const Context& context_;
+  const PathView root_;
+  std::map<Path, std::vector<FileInfo>> listings_;
+  std::set<Path> unreadable_;  // directories of the source
+};
+
+CopyCounts copy_file(Session& session, FileSystem& fs, const Context& context, PathView from, PathView to) {
+  const Result<WriteResult> copied = fs.copy(context, from, to);
+  if (copied) return {.files = 1, .bytes = copied->bytes};
+  return {.failed = 1, .code = report_path_error(session, "cp", from, copied.error())};
+}
+
+CopyCounts copy_directory(Session& session, Instance& instance, const Context& context, const CopyEntry& root) {
+  const PathView from = root.from;
+  const PathView to = root.to;
+  if (to.is_within(from)) {
+    const std::string message =
+        fmt::format("{} is inside {}: cannot copy a directory into itself", to.text(), from.text());
+    return {.failed = 1, .code = session.console().report("cp", ErrorCode::invalid_operation, message)};
+  }
+  InTreeCopier copier(instance.fs(), context, from);
+  Result<void> listed = copier.list_tree();
+  if (listed) listed = copier.list_reserved_names(instance);
+  if (!listed) {
+    return {.failed = 1, .code = report_path_error(session, "cp", from, listed.error())};
+  }
+  // A copy onto an ancestor can replace its own sources, so the order matters.
+  const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
+  return copy_tree(session, context, copier, root, {"cp", "copying", jobs});
+}
+
+// `resolve` maps the two arguments to the destination path.
+template <typename Resolve, typename Body>
+ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
+                        const std::string& raw_to, const Resolve& resolve, const Body& body) {
+  return with_path(session, command, raw_from, [&](Instance& instance, const Context& context, PathView from) {
+    const StopSignals signals;
+    const auto to = Path::parse(raw_to);
+    if (!to) return session.console().report(command, to.error());
+    const auto target = resolve(instance, context, from, *to);
+    if (!target) return report_path_error(session, command, *to, target.error());
+    return body(instance, context, from, target->view());
+  });
+}
+
+}  // namespace
+
+ExitCode run_mv(Session& session, const MvOptions& options) {
+  return with_two_paths(session, "mv", options.from, options.to, resolve_move_target,
+                        [&](Instance& instance, const Context& context, PathView from, PathView to) {
+                          if (auto result = instance.fs().rename(context, from, to); !result) {
+                            return report_path_error(session, "mv", from, result.error());
+                          }
+                          if (session.console().json()) {
+                            Json json = json_with_name("moved", from.text());
+                            add_name(json, "to", to.text());
+                            session.console().print_json(std::move(json));
+                          }
+                          return ExitCode::ok;
+                        });
+}
+
+ExitCode run_cp(Session& session, const CpOptions& options) {
+  const auto resolve = [&](Instance& instance, const Context& context, PathView from, PathView to) -> Result<Path> {
+    return options.no_target_directory ? Path(to) : resolve_target(instance.fs(), context, from, to);
+  };
+  return with_two_paths(
+      session, "cp", options.from, options.to, resolve,
+      [&](Instance& instance, const Context& context, PathView from, PathView to) {
+        const auto info = instance.fs().stat(context, from);
+        if (!info) return report_path_error(session, "cp", from, info.error());
+        if (info->is_dir() && !options.recursive) {
+          return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
+        }
+        const CopyCounts counts = info->is_dir()
+                                      ? copy_directory(session, instance, context, {Path(from), Path(to), *info, {}})
+                                      : copy_file(session, instance.fs(), context, from, to);
+        if (session.console().json()) {
+          Json json = json_with_name("copied", from.text());
+          add_name(json, "to", to.text());
+          json["files"] = counts.files;
+          json["directories"] = counts.directories;
+          json["bytes"] = counts.bytes;
+          json["failed"] = counts.failed + counts.ignored;
+          session.console().print_json(std::move(json));
+        } else if ((counts.failed > 0 || counts.stopped) && counts.files + counts.directories > 0) {
+          const std::string state = counts.stopped ? "stopped early"
+                                                   : format_quantity(counts.failed, "entry", "entries") +
+                                                         " not copied; all others were copied";
+          session.console().warn("cp", fmt::format("{}; to finish, run cp -r -T {} {}", state, from.text(), to.text()));
+        }
+        return counts.code;
+      });
+}
+
+}  // namespace ragfs::cli

@@ -1,0 +1,76 @@
+// The `disk` commands: list, drain and attach the cache disks of running processes.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/cli/admin/admin_command.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/output/text.h"
+
+namespace ragfs::cli {
+namespace {
+
+constexpr int64_t kDrainTimeoutMs = 60'000;  // after the grace period, unless --timeout is given
+
+std::string disk_field(const Console& console, const Json& disk, const char* name) {
+  return console.name(disk.at(name).get<std::string>());
+}
+
+void print_disks(Console& console, const Json& reply) {
+  const Json& disks = reply.at("disks");
+  if (disks.empty()) return console.line("the cache has no local disks");
+  size_t width = std::string_view("DIRECTORY").size();
+  for (const Json& disk : disks) width = std::max(width, disk_field(console, disk, "directory").size());
+  constexpr std::string_view kRow = "{:<{}}  {:<9}  {:>11}  {:>10}  {:>10}";
+  console.line(fmt::format(kRow, "DIRECTORY", width, "STATE", "OBJECTS", "USED", "CAPACITY"));
+  for (const Json& disk : disks) {
+    const auto number = [&](const char* name) { return disk.at(name).get<uint64_t>(); };
+    console.line(fmt::format(kRow, disk_field(console, disk, "directory"), width, disk_field(console, disk, "state"),
+                             format_count(number("objects")), format_bytes(number("used_bytes")),
+                             format_bytes(number("capacity_bytes"))));
+    if (const std::string reason = disk_field(console, disk, "reason"); !reason.empty()) console.line("  " + reason);
+  }
+}
+
+// Repeats the call until the disk can be unmounted. The loop needs no sleep: the process waits for the drain, for up to
+// kDrainWaitMs (runtime/admin/admin.cc), before it replies with `can_unmount: false`.
+Result<Json> drain_and_wait(const AdminTarget& target, const Json& arguments, Deadline deadline) {
+  if (deadline.is_never()) deadline = Deadline::in_ms(arguments.at("grace_ms").get<int64_t>() + kDrainTimeoutMs);
+  while (true) {
+    Result<Json> reply = target.call("disks/drain", arguments, deadline);
+    if (reply ? reply->at("can_unmount").get<bool>() : reply.error().code != ErrorCode::timeout) return reply;
+    if (deadline.expired()) {
+      return fail(ErrorCode::timeout,
+                  fmt::format("{} cannot be unmounted yet. A drain that has started continues; see `ragfs disk list`",
+                              arguments.at("directory").get<std::string>()));
+    }
+    if (!reply) return reply;
+  }
+}
+
+}  // namespace
+
+ExitCode run_disk_list(Session& session) {
+  return run_admin_command(session, {.name = "disk list", .operation = "disks", .print = print_disks}, Json::object());
+}
+
+ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s) {
+  const auto print = [&](Console& console, const Json& reply) {
+    console.line(fmt::format("{} is {} and can be unmounted", console.name(directory),
+                             disk_field(console, reply.at("disk"), "state")));
+  };
+  return run_admin_command(session, {.name = "disk drain", .print = print, .call = drain_and_wait},
+                           {{"directory", directory}, {"grace_ms", std::llround(grace_s * 1000)}});
+}
+
+ExitCode run_disk_attach(Session& session, const std::string& directory) {
+  const auto print = [&](Console& console, const Json& disk) {
+    console.line(fmt::format("{} is {}", console.name(directory), disk_field(console, disk, "state")));
+  };
+  return run_admin_command(session, {.name = "disk attach", .operation = "disks/attach", .print = print},
+                           {{"directory", directory}});
+}
+
+}  // namespace ragfs::cli

@@ -1,0 +1,178 @@
+// The `tour` command: summarizes a tree, then reads its files twice to compare a cold and a warm cache.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/cli/commands/command_support.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/output/progress.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/clock.h"
+
+namespace ragfs::cli {
+namespace {
+
+struct Inventory {
+  std::vector<Path> files;  // the files to read, within the limits of TourOptions
+  uint64_t total_files = 0;
+  uint64_t directories = 0;
+  uint64_t bytes = 0;
+  uint64_t max_depth = 0;
+  uint64_t others = 0;  // neither file nor directory
+};
+
+struct Pass {
+  uint64_t files = 0;
+  uint64_t bytes = 0;
+  uint64_t failed = 0;
+  int64_t elapsed_ns = 0;
+  uint64_t hits = 0;
+  uint64_t misses = 0;
+};
+
+Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOptions& options) {
+  Inventory inventory;
+  uint64_t selected_bytes = 0;
+  for (const TreeEntry& entry : entries) {
+    inventory.max_depth = std::max<uint64_t>(inventory.max_depth, depth_of(entry.rel_path) + 1);
+    if (entry.info.kind == FileKind::other) ++inventory.others;
+    if (entry.info.is_dir()) ++inventory.directories;
+    if (entry.info.kind != FileKind::file) continue;
+    ++inventory.total_files;
+    inventory.bytes += entry.info.size;
+    if (inventory.files.size() >= options.max_files || selected_bytes + entry.info.size > options.max_bytes) continue;
+    auto path = Path::parse(entry.path);
+    if (!path) continue;
+    selected_bytes += entry.info.size;
+    inventory.files.push_back(std::move(*path));
+  }
+  return inventory;
+}
+
+Pass read_every_file(Session& session, Instance& instance, const Inventory& inventory, std::string_view name) {
+  const CacheReport before = instance.cache_report();
+  Progress progress(session.console(), fmt::format("{} pass: reading file", name), inventory.files.size());
+  Pass pass;
+  const Context context = session.context();
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  for (const Path& path : inventory.files) {
+    const auto data = instance.fs().read(context, path, 0, 0);
+    ++pass.files;
+    if (!data) ++pass.failed;
+    pass.bytes += data ? data->size() : 0;
+    progress.advance(1, data ? data->size() : 0);
+  }
+  pass.elapsed_ns = std::max<int64_t>(1, Clock::system().monotonic_ns() - start_ns);
+  const CacheReport after = instance.cache_report();
+  pass.hits = after.hits - before.hits;
+  pass.misses = after.misses - before.misses;
+  return pass;
+}
+
+double hit_rate_percent(const Pass& pass) {
+  const uint64_t lookups = pass.hits + pass.misses;
+  return lookups == 0 ? 0 : 100.0 * static_cast<double>(pass.hits) / static_cast<double>(lookups);
+}
+
+void print_pass(Console& console, std::string_view name, const Pass& pass) {
+  const double seconds = static_cast<double>(pass.elapsed_ns) / 1e9;
+  console.line(fmt::format(
+      "  {:<6} {:>9}  {:>9}/file  {:>12} files/s  {:>11}/s  {:>5.1f}% hits", name, format_duration(pass.elapsed_ns),
+      format_duration(pass.elapsed_ns / static_cast<int64_t>(std::max<uint64_t>(1, pass.files))),
+      format_count(static_cast<uint64_t>(static_cast<double>(pass.files) / seconds)),
+      format_bytes(static_cast<uint64_t>(static_cast<double>(pass.bytes) / seconds)), hit_rate_percent(pass)));
+}
+
+Json pass_json(const Pass& pass) {
+  return {{"files", pass.files},
+          {"bytes", pass.bytes},
+          {"failed", pass.failed},
+          {"duration_ns", pass.elapsed_ns},
+          {"hits", pass.hits},
+          {"misses", pass.misses},
+          {"hit_rate_percent", json_number(hit_rate_percent(pass))}};
+}
+
+void print_inventory(Console& console, const std::string& source, const Inventory& inventory) {
+  console.line(fmt::format("tree       {}: {} in {}, {}, {} deep", escape_for_terminal(source),
+                           format_quantity(inventory.total_files, "file", "files"),
+                           format_quantity(inventory.directories, "directory", "directories"),
+                           format_bytes(inventory.bytes), format_quantity(inventory.max_depth, "level", "levels")));
+  if (inventory.others > 0) {
+    console.line(fmt::format("           skipped {} (links, sockets)",
+                             format_quantity(inventory.others, "special file", "special files")));
+  }
+  if (inventory.files.size() < inventory.total_files) {
+    console.line(fmt::format("           reading only {} (--max-files, --max-bytes)",
+                             format_quantity(inventory.files.size(), "file", "files")));
+  }
+}
+
+void print_next_steps(Session& session) {
+  Console& console = session.console();
+  const std::string ragfs = escape_for_terminal(session.command_prefix());
+  console.line("\nwhat to try next");
+  console.line(fmt::format("  {} ls -l /", ragfs));
+  console.line(fmt::format("  {} tree -L 2 /", ragfs));
+  console.line(fmt::format("  {} grep -i deadline /", ragfs));
+  console.line(fmt::format("  {} shell      run many commands in one process; try `cache stats`", ragfs));
+  console.line(fmt::format("  {} doctor     check the configuration, mounts and cache", ragfs));
+}
+
+void print_cache(Console& console, const CacheReport& report) {
+  if (!report.configured) return console.line("cache      none");
+  double dram_bytes = -1;
+  for (const ProviderMetric& metric : report.provider_metrics) {
+    if (metric.name == "dram_bytes" || metric.name == "bytes") dram_bytes = metric.value;
+  }
+  console.line(fmt::format("cache      {}, provider {}, breaker {}{}", report.on ? "on" : "off", report.provider,
+                           report.state,
+                           dram_bytes < 0 ? "" : ", holds " + format_bytes(static_cast<uint64_t>(dram_bytes))));
+}
+
+}  // namespace
+
+ExitCode run_tour(Session& session, const TourOptions& options) {
+  return with_instance(session, "tour", [&](Instance& instance, const Context& context) {
+    Console& console = session.console();
+    TreeOptions tree_options;
+    tree_options.show_hidden = true;
+    tree_options.on_unreadable = [&](PathView dir) {
+      console.warn("tour", fmt::format("{}: skipped: permission denied", dir.text()));
+    };
+    const auto entries = instance.fs().tree(context, PathView(), tree_options);
+    if (!entries) return report_path_error(session, "tour", PathView(), entries.error());
+    const Inventory inventory = take_inventory(*entries, options);
+    if (!console.json()) print_inventory(console, session.source(), inventory);
+    const Pass cold = read_every_file(session, instance, inventory, "cold");
+    const Pass warm = read_every_file(session, instance, inventory, "warm");
+    const double speedup = static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns);
+    if (console.json()) {
+      Json json = json_with_name("source", session.source());
+      json["files"] = inventory.total_files;
+      json["directories"] = inventory.directories;
+      json["bytes"] = inventory.bytes;
+      json["cold"] = pass_json(cold);
+      json["warm"] = pass_json(warm);
+      json["speedup"] = json_number(speedup);
+      console.print_json(std::move(json));
+    } else {
+      console.line(fmt::format("reading    {} sequentially, twice", format_quantity(cold.files, "file", "files")));
+      print_pass(console, "cold", cold);
+      print_pass(console, "warm", warm);
+      console.line(
+          fmt::format("           the warm pass (from the cache) was {:.1f}x as fast as the cold pass", speedup));
+      console.line("           (from the backend, which may use the kernel's page cache)");
+      print_cache(console, instance.cache_report());
+      print_next_steps(session);
+    }
+    const uint64_t failed = std::max(cold.failed, warm.failed);
+    if (failed == 0) return ExitCode::ok;
+    console.warn("tour", fmt::format("{} could not be read", format_quantity(failed, "file", "files")));
+    return ExitCode::io;
+  });
+}
+
+}  // namespace ragfs::cli

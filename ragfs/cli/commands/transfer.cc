@@ -1,0 +1,381 @@
+// The `import` and `export` commands.
+//
+// They keep no record of their progress. Every file is written atomically, and a repeated command finds the finished
+// files by looking at the target.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <memory>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/cli/commands/command_support.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/options/url.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/cli/stop_signals.h"
+#include "ragfs/cli/transfer/chunk_reader.h"
+#include "ragfs/cli/transfer/host_directory.h"
+#include "ragfs/cli/transfer/tree_copy.h"
+#include "ragfs/encryption/encrypted_file_system.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::cli {
+namespace {
+
+// Some backends store whole seconds, so a file that is this recent can change again and keep its modification time.
+constexpr int64_t kRecentChangeNs = 2'000'000'000;
+constexpr uint64_t kMaxWholeFileBytes = 2ULL << 30;  // for a mount that needs the whole file in memory
+constexpr std::string_view kControlMountReason = "its files are commands or status, not data";
+
+bool has_same_size(const CopyEntry& file) { return file.existing && file.existing->size == file.info.size; }
+bool is_large(const CopyEntry& file) { return file.info.size > kCopyBatchBytes; }
+
+// The tree cannot store the source's modification time, so only the content shows that a file is finished.
+class Importer final : public Copier {
+ public:
+  Importer(Instance& instance, const Context& context, const HostDirectory& host, PathView target)
+      : instance_(instance), fs_(instance.fs()), context_(context), host_(host), target_(target) {}
+
+  Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
+
+  std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
+    if (info.kind == FileKind::other) {
+      return host_.is_reserved(path) ? "it is the tree's own database" : kSpecialFileReason;
+    }
+    if (is_obsolete_guard_file(path, info)) return "it only marks the source as unencrypted";
+    return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
+  }
+
+  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
+    if (instance_.is_control(dir.to)) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: {}", dir.to.text(), kControlMountReason));
+    }
+    if (dir.existing) return fs_.read_dir(context_, dir.to);
+    const Result<Mount> mount = instance_.table().mount_of(dir.to);
+    if (children.empty() || !mount || !mount->file_system->traits().implicit_directories) {
+      const Result<void> created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
+      if (!created && created.error().code == ErrorCode::already_exists) return fs_.read_dir(context_, dir.to);
+      if (!created) return std::unexpected(created.error());
+    }
+    return std::vector<FileInfo>();
+  }
+
+  std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
+    std::vector<PathView> candidates;
+    for (const CopyEntry& file : files) {
+      if (has_same_size(file) && !is_large(file)) candidates.push_back(file.to);
+    }
+    const std::vector<Result<Bytes>> stored = fs_.read_many(context_, candidates);
+    auto next_stored = stored.begin();
+    std::vector<Result<CopiedFile>> results(files.size(), CopiedFile{.skipped = true});
+    std::vector<std::pair<size_t, Bytes>> sources;
+    for (size_t i = 0; i < files.size(); ++i) {
+      const CopyEntry& file = files[i];
+      if (is_large(file)) {
+        results[i] = copy_large(file);
+        continue;
+      }
+      const Result<Bytes>* const existing = has_same_size(file) ? &*next_stored++ : nullptr;
+      Result<Bytes> source = host_.read(file.from);
+      if (!source) {
+        results[i] = std::unexpected(std::move(source.error()));
+      } else if (existing == nullptr || !*existing || **existing != *source) {
+        sources.emplace_back(i, *std::move(source));
+      }
+    }
+    if (sources.empty()) return results;
+    std::vector<WriteItem> items;
+    for (const auto& [index, source] : sources) items.emplace_back(files[index].to.view(), source.view());
+    const std::vector<Result<WriteResult>> written = fs_.write_many(context_, items);
+    for (size_t i = 0; i < sources.size(); ++i) results[sources[i].first] = to_copied(written[i]);
+    return results;
+  }
+
+ private:
+  static Result<CopiedFile> to_copied(const Result<WriteResult>& written) {
+    if (!written) return std::unexpected(written.error());
+    return CopiedFile{.bytes = written->bytes};
+  }
+
+  // An encrypted mount keeps its own guard file in its root, and rejects the empty one of unencrypted storage.
+  bool is_obsolete_guard_file(PathView source, const FileInfo& info) const {
+    if (instance_.keys() == nullptr || info.name != kStorageGuardName || info.is_dir() || info.size != 0) return false;
+    const Result<Path> dir = Path::parse(fmt::format("{}{}", target_.text(), source.parent().text()));
+    if (!dir) return false;
+    const Result<Mount> mount = instance_.table().mount_of(*dir);
+    return mount && mount->path == *dir;
+  }
+
+  Result<CopiedFile> copy_large(const CopyEntry& file) const {
+    const Result<DataSource> source = host_.open_source(file.from);
+    if (!source) return std::unexpected(source.error());
+    if (has_same_size(file) && ChunkReader(instance_, context_, file.to, kCopyBatchBytes).equals(*source)) {
+      return CopiedFile{.skipped = true};
+    }
+    const Result<Mount> mount = instance_.table().mount_of(file.to);
+    if (mount && !mount->file_system->traits().streams_writes && source->size > kMaxWholeFileBytes) {
+      return fail(ErrorCode::too_large,
+                  fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",
+                              file.to.text(), format_bytes(kMaxWholeFileBytes)));
+    }
+    return to_copied(fs_.write_from(context_, file.to, *source, WriteFlag::create));
+  }
+
+  Instance& instance_;
+  FileSystem& fs_;
+  const Context& context_;
+  const HostDirectory& host_;
+  const Path target_;
+};
+
+// An exported file gets the modification time of its source. If only the sizes are equal, the content decides.
+class Exporter final : public Copier {
+ public:
+  Exporter(Instance& instance, const Context& context, const HostDirectory& host)
+      : instance_(instance), context_(context), host_(host) {}
+
+  // read_dir() hides all internal names, but only lock files are ours. read_internal_dir() lacks the mount points.
+  Result<std::vector<FileInfo>> list_source(PathView dir) override {
+    if (!instance_.table().mount_of(dir)) return instance_.fs().read_dir(context_, dir);
+    Result<std::vector<FileInfo>> stored = instance_.fs().read_internal_dir(context_, dir);
+    if (stored)
+      std::erase_if(*stored, [](const FileInfo& info) { return is_lock_file_name(info.name) && !info.is_dir(); });
+    if (instance_.table().mounts_below(dir).empty()) return stored;
+    if (!stored && !is_absence(stored.error().code)) return stored;
+    Result<std::vector<FileInfo>> entries = instance_.fs().read_dir(context_, dir);
+    if (entries && stored)
+      std::ranges::copy_if(*stored, std::back_inserter(*entries), is_internal_name, &FileInfo::name);
+    return entries;
+  }
+
+  std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
+    if (info.kind == FileKind::other) return kSpecialFileReason;
+    return info.is_dir() && instance_.is_control(path) ? kControlMountReason : "";
+  }
+
+  Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> /*children*/) override {
+    if (dir.existing) return host_.list(dir.to);
+    const Result<void> created = host_.make_directory(dir.to, (dir.info.mode & 0777) | S_IRWXU);
+    if (!created) return std::unexpected(created.error());
+    return std::vector<FileInfo>();
+  }
+
+  std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
+    const int64_t start_ns = Clock::system().wall_ns();
+    std::vector<PathView> wanted;
+    for (const CopyEntry& file : files) {
+      if (!is_finished(file) && !is_large(file)) wanted.push_back(file.from);
+    }
+    std::vector<Result<Bytes>> contents = instance_.fs().read_many(context_, wanted);
+    auto next_content = contents.begin();
+    std::vector<Result<CopiedFile>> results;
+    for (const CopyEntry& file : files) {
+      if (is_finished(file)) {
+        results.emplace_back(CopiedFile{.skipped = true});
+      } else {
+        results.push_back(is_large(file) ? copy_large(file, start_ns) : copy_small(file, *next_content++, start_ns));
+      }
+    }
+    return results;
+  }
+
+ private:
+  static bool is_finished(const CopyEntry& file) {
+    return has_same_size(file) && file.existing->mtime_ns == file.info.mtime_ns;
+  }
+
+  Result<CopiedFile> copy_small(const CopyEntry& file, Result<Bytes>& content, int64_t start_ns) const {
+    if (!content) return std::unexpected(content.error());
+    if (has_same_size(file)) {
+      const Result<Bytes> existing = host_.read(file.to);
+      if (existing && *existing == *content) return CopiedFile{.skipped = true};
+    }
+    return write(file, start_ns, [&] { return std::exchange(*content, Bytes()); });
+  }
+
+  Result<CopiedFile> copy_large(const CopyEntry& file, int64_t start_ns) const {
+    if (has_same_size(file)) {
+      const Result<DataSource> existing = host_.open_source(file.to);
+      if (existing && ChunkReader(instance_, context_, file.from, kCopyBatchBytes).equals(*existing)) {
+        return CopiedFile{.skipped = true};
+      }
+    }
+    ChunkReader reader(instance_, context_, file.from, kCopyBatchBytes);
+    return write(file, start_ns, [&] { return reader.next(); });
+  }
+
+  // `start_ns` is a wall-clock time before the file was read.
+  Result<CopiedFile> write(const CopyEntry& file, int64_t start_ns,
+                           const std::function<Result<Bytes>()>& next_chunk) const {
+    // The time of a recent file is set 1 ns too early, so that the next export compares its content.
+    const int64_t mtime_ns = file.info.mtime_ns - (file.info.mtime_ns > start_ns - kRecentChangeNs ? 1 : 0);
+    const Result<uint64_t> bytes =
+        host_.write(file.to, (file.info.mode & 0777) | S_IRUSR | S_IWUSR, mtime_ns, next_chunk);
+    if (!bytes) return std::unexpected(bytes.error());
+    return CopiedFile{.bytes = *bytes};
+  }
+
+  Instance& instance_;
+  const Context& context_;
+  const HostDirectory& host_;
+};
+
+// Errors: invalid_argument if a localfs mount stores files at or below `path` in `directory`, or the other way round.
+// The copy would then read its own output.
+Result<void> check_disjoint(const Config& config, PathView path, const std::string& directory) {
+  for (const MountConfig& mount : config.mounts) {
+    const Result<Path> mount_path = Path::parse(mount.path);
+    if (mount.type != "localfs" || !mount_path) continue;
+    const bool in_mount = path.is_within(*mount_path);
+    if (!in_mount && !mount_path->view().is_within(path)) continue;
+    const std::string stored = mount.local_dir + std::string(in_mount ? path.relative_to(*mount_path).text() : "");
+    if (is_host_path_within(stored, directory) || is_host_path_within(directory, stored)) {
+      return fail(
+          ErrorCode::invalid_argument,
+          fmt::format("{} overlaps {}, where the tree stores its files; choose another directory", directory, stored));
+    }
+  }
+  return {};
+}
+
+// Closing any descriptor of an open SQLite file would release the locks that SQLite holds on it.
+std::vector<std::string> database_files(const Config& config) {
+  std::vector<std::string> files;
+  for (const MountConfig& mount : config.mounts) {
+    std::error_code error;
+    const std::string file = std::filesystem::canonical(mount.sql.db_path + mount.queue.db_path, error);
+    if (error) continue;
+    for (const char* suffix : {"", "-wal", "-shm", "-journal"}) files.push_back(file + suffix);
+  }
+  return files;
+}
+
+// Opening a mistyped SQLite file would create it, and an empty backup would be reported as a success.
+Result<void> check_databases_exist(const Config& config) {
+  for (const MountConfig& mount : config.mounts) {
+    const std::string& file = mount.sql.db_path;
+    if (file.empty() || !mount.is_persistent()) continue;
+    if (::access(file.c_str(), F_OK) != 0) return std::unexpected(error_from_errno(errno, file));
+  }
+  return {};
+}
+
+// Creates a missing target. Errors: invalid_argument.
+Result<std::unique_ptr<HostDirectory>> open_host_directory(Session& session, const Config& config, PathView path,
+                                                           const std::string& directory, bool is_target) {
+  if (!url_scheme(directory).empty()) {
+    return fail(ErrorCode::invalid_argument, "DIR must be a local directory; give the URL of the tree with --root");
+  }
+  std::error_code error;
+  const std::string absolute = std::filesystem::absolute(directory, error);
+  if (Result<void> disjoint = check_disjoint(config, path, absolute); !error && !disjoint) {
+    return std::unexpected(std::move(disjoint.error()));
+  }
+  if (!error && is_target) std::filesystem::create_directories(absolute, error);
+  const std::string canonical = error ? "" : std::filesystem::canonical(absolute, error).string();
+  PosixFiles& files = PosixFiles::system();
+  OwnedFd fd(files,
+             error ? -error.value() : files.openat(AT_FDCWD, canonical.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0));
+  if (!fd) {
+    return fail(ErrorCode::invalid_argument,
+                fmt::format("local directory \"{}\": {}", directory, std::generic_category().message(-fd.get())));
+  }
+  HostDirectory::Options options{database_files(config), is_target, session.options().durability != "none"};
+  return std::make_unique<HostDirectory>(canonical, std::move(fd), std::move(options));
+}
+
+// The listings and comparisons decide what is copied, so they must not come from the cache.
+Context transfer_context(Context context) {
+  context.bypass_cache = true;
+  context.allow_destructive_reads = false;
+  return context;
+}
+
+// `verb` is "imported" or "exported".
+ExitCode print_transfer(Console& console, std::string_view command, const std::string& verb, std::string_view from,
+                        std::string_view to, const CopyCounts& counts) {
+  if (console.json()) {
+    Json json = json_with_name(verb, from);
+    add_name(json, "to", to);
+    json["files"] = counts.files;
+    json["directories"] = counts.directories;
+    json["bytes"] = counts.bytes;
+    json["skipped"] = counts.skipped;
+    json["ignored"] = counts.ignored;
+    json["failed"] = counts.failed;
+    json["stopped"] = counts.stopped;
+    console.print_json(std::move(json));
+    return counts.code;
+  }
+  std::string text = fmt::format("{} {} ({}) to {}", verb, format_quantity(counts.files, "file", "files"),
+                                 format_bytes(counts.bytes), console.name(to));
+  if (counts.skipped > 0) text += fmt::format(", {} already up to date", format_count(counts.skipped));
+  if (counts.ignored > 0) text += fmt::format(", {} ignored", format_count(counts.ignored));
+  if (counts.failed > 0) text += fmt::format(", {} failed", format_count(counts.failed));
+  console.line(text);
+  if (counts.stopped && stop_requested()) {
+    console.warn(command, "interrupted; repeat the command to copy the rest");
+  } else if (counts.failed > 0) {
+    console.warn(command, fmt::format("{}; fix the cause and repeat the command to copy the rest",
+                                      counts.stopped ? "stopped early" : "the copy is incomplete"));
+  }
+  return counts.code;
+}
+
+}  // namespace
+
+ExitCode run_import(Session& session, const TransferOptions& options) {
+  return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
+    const StopSignals signals;
+    const Context context = transfer_context(base);
+    const auto host = open_host_directory(session, instance.config(), to, options.directory, /*is_target=*/false);
+    if (!host) return session.console().report("import", host.error());
+    CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
+    if (const Result<FileInfo> info = instance.fs().stat(context, to); info) {
+      if (!info->is_dir()) return report_path_error(session, "import", to, Error{ErrorCode::not_a_directory, ""});
+      root.existing = *info;
+    } else if (info.error().code != ErrorCode::not_found) {
+      return report_path_error(session, "import", to, info.error());
+    } else if (const Result<void> created = instance.fs().ensure_parent_dirs(context, to, kDefaultDirMode); !created) {
+      return report_path_error(session, "import", to, created.error());
+    }
+    Importer importer(instance, context, **host, to);
+    const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
+    const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
+    return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
+  });
+}
+
+ExitCode run_export(Session& session, const TransferOptions& options) {
+  if (!session.in_shell()) {
+    const Result<Config> config = session.load();  // with_path() reports its error
+    if (const Result<void> found = config ? check_databases_exist(*config) : Result<void>(); !found) {
+      return session.console().report("export", found.error(), "check the path of the SQLite file");
+    }
+  }
+  return with_path(session, "export", options.path, [&](Instance& instance, const Context& base, PathView from) {
+    const StopSignals signals;
+    const Context context = transfer_context(base);
+    const Result<FileInfo> info = instance.fs().stat(context, from);
+    if (!info) return report_path_error(session, "export", from, info.error());
+    if (!info->is_dir()) return report_path_error(session, "export", from, Error{ErrorCode::not_a_directory, ""});
+    if (instance.is_control(from)) {
+      return report_path_error(session, "export", from,
+                               Error{ErrorCode::invalid_operation, std::string(kControlMountReason)});
+    }
+    const auto host = open_host_directory(session, instance.config(), from, options.directory, /*is_target=*/true);
+    if (!host) return session.console().report("export", host.error());
+    Exporter exporter(instance, context, **host);
+    CopyCounts counts = copy_tree(session, context, exporter, {Path(from), Path(), *info, *info},
+                                  {"export", "exporting", options.jobs.value_or(kDefaultCopyJobs)});
+    if (const Result<void> flushed = stop_requested() ? Result<void>() : (*host)->flush(); !flushed) {
+      ++counts.failed;
+      counts.code = first_failure(counts.code, session.console().report("export", flushed.error()));
+    }
+    return print_transfer(session.console(), "export", "exported", from.text(), options.directory, counts);
+  });
+}
+
+}  // namespace ragfs::cli

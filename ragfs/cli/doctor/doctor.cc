@@ -1,0 +1,91 @@
+// The `doctor` command: prints the findings of the offline checks (doctor_checks.h) and the health of the running
+// processes.
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "ragfs/cli/admin/admin_target.h"
+#include "ragfs/cli/commands/command_support.h"
+#include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/doctor/doctor_checks.h"
+#include "ragfs/cli/output/text.h"
+
+namespace ragfs::cli {
+namespace {
+
+void check_running(const AdminTarget& target, Deadline deadline, std::vector<Finding>& findings) {
+  const std::string subject = target.is_local_process() ? target.label() : "server";
+  Result<Json> health = target.call("health", Json::object(), deadline);
+  if (!health) return findings.push_back({subject, health.error().text(), "", exit_code_of(health.error().code)});
+  const HealthReport report = parse_components((*health)["components"]);
+  const bool has_mounts = !(*health)["mounts"].is_object() || (*health)["mounts"]["total"] != 0;
+  // /health needs no token, and then omits the components.
+  if (!target.is_local_process() && report.components.empty() && has_mounts) {
+    return findings.push_back({subject, "responds, but withholds the state of its components",
+                               "set RAGFS_TOKEN or --token-file to a token with the metrics or admin scope",
+                               ExitCode::permission});
+  }
+  findings.push_back({subject, "responds"});
+  for (const ComponentHealth& component : report.components) {
+    findings.push_back(finding_of(component));
+    if (target.is_local_process()) findings.back().subject.insert(0, fmt::format("process {}: ", target.pid));
+  }
+  // A server also reports problems of its own, such as busy workers.
+  for (const Json& problem : (*health)["problems"]) {
+    if (report.is_healthy() && problem.is_string())
+      findings.push_back({subject, "warning: " + problem.get<std::string>()});
+  }
+}
+
+std::vector<Finding> collect_findings(Session& session) {
+  const bool is_remote = !session.server_url().empty();
+  if (session.in_shell() && !is_remote) return run_checks(session);  // which check the shell's own instance
+  const Result<std::vector<AdminTarget>> targets = TargetFinder(session).find();
+  if (!targets && is_remote) return {{"server", targets.error().message, "", exit_code_of(targets.error().code)}};
+  if (!targets) return run_checks(session);  // which report the invalid configuration
+  std::vector<Finding> findings;
+  if (!is_remote) findings = run_checks(session, /*is_served=*/!targets->empty());
+  if (targets->empty()) findings.push_back({"processes", "no process of this user serves the tree"});
+  for (const AdminTarget& target : *targets) check_running(target, session.context().deadline, findings);
+  return findings;
+}
+
+}  // namespace
+
+ExitCode run_doctor(Session& session) {
+  Console& console = session.console();
+  const std::vector<Finding> findings = collect_findings(session);
+  ExitCode code = ExitCode::ok;
+  bool has_warnings = false;
+  Json list = Json::array();
+  for (const Finding& finding : findings) {
+    code = first_failure(code, finding.code);
+    if (console.json()) {
+      list.push_back(
+          {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});
+      continue;
+    }
+    const bool is_warning = finding.detail.starts_with("warning: ");
+    has_warnings = has_warnings || is_warning;
+    const std::string mark = !finding.passed() ? console.styled(Style::bad, "FAIL")
+                             : is_warning      ? std::string("warn")
+                                               : console.styled(Style::good, "ok  ");
+    // The detail has one line per problem.
+    std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
+    for (const std::string_view line : split_text(finding.detail, '\n')) {
+      console.line(prefix + escape_for_terminal(line));
+      prefix = "      ";
+    }
+    if (!finding.hint.empty()) console.line("      " + finding.hint);
+  }
+  if (console.json()) {
+    console.print_json({{"findings", std::move(list)}, {"ok", code == ExitCode::ok}});
+  } else if (code != ExitCode::ok) {
+    console.line("some checks failed; see FAIL above");
+  } else {
+    console.line(has_warnings ? "no check failed, but there are warnings; see above" : "all checks passed");
+  }
+  return code;
+}
+
+}  // namespace ragfs::cli

@@ -1,0 +1,335 @@
+#include "ragfs/cli/doctor/doctor_checks.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+
+#include "ragfs/backends/s3/condition_probe.h"
+#include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/base/features.h"
+#include "ragfs/base/memory_limit.h"
+#include "ragfs/cli/doctor/module_probe.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/clock.h"
+#include "ragfs/config/node.h"
+#include "ragfs/config/overlay.h"
+#include "ragfs/coordination/redis/redis_log.h"
+#include "ragfs/runtime/health/health_probe.h"
+#include "ragfs/runtime/health/health_rules.h"
+#include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/server/http_server.h"
+
+namespace ragfs::cli {
+namespace {
+
+constexpr int64_t kCheckTimeoutMs = 5'000;
+
+Finding failure_finding(std::string subject, const Error& error, std::string hint = "") {
+  return {std::move(subject), error.text(), std::move(hint), exit_code_of(error.code)};
+}
+
+std::string caching_text(const CacheReport& cache, const MountStatus& mount) {
+  const auto found = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
+  if (found == cache.mounts.end() || !found->coordination) return "not cached";
+  return fmt::format("cached, coordination mode {}", mode_name(found->coordination->mode));
+}
+
+Finding check_mount(Instance& instance, const MountStatus& mount) {
+  const std::string subject = "mount " + mount.path;
+  const auto path = Path::parse(mount.path);
+  if (!path) return failure_finding(subject, path.error());
+  Context context;
+  context.deadline = Deadline::in_ms(kCheckTimeoutMs);
+  context.bypass_cache = true;
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  const auto entries = instance.fs().read_dir(context, *path);
+  if (!entries) return failure_finding(subject, entries.error(), storage_hint(mount.storage, entries.error().code));
+  const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  if (mount.type == "sqlfs") {
+    const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
+    if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), /*is_blocked=*/false));
+  }
+  return {subject,
+          fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
+                      format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
+                      caching_text(instance.cache_report(), mount))};
+}
+
+Finding check_provider(Instance& instance) {
+  const CacheReport report = instance.cache_report();
+  if (!report.configured) return {"cache", "no mount has a cache"};
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeoutMs));
+  const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  const auto round_trip =
+      health ? instance.try_provider(Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
+  if (!round_trip) {
+    const std::string& name = instance.config().cache.provider;
+    return {"cache provider " + name, round_trip.error().text(), provider_hint(name), ExitCode::cache};
+  }
+  return {"cache provider " + report.provider,
+          fmt::format("works, responds in {}; a value was stored and read back{}{}", format_duration(elapsed_ns),
+                      round_trip->empty() ? "" : "; ", *round_trip)};
+}
+
+// Opens each backend separately, because Instance::open() stops at the first failure. Returns whether all opened.
+bool check_backends(const Config& config, std::vector<Finding>& findings) {
+  const size_t before = findings.size();
+  for (const MountConfig& mount : config.mounts) {
+    if (const auto opened = open_backend(mount, config.cache); !opened) {
+      findings.push_back(failure_finding(fmt::format("mount {} ({})", mount.path, mount.type), opened.error(),
+                                         storage_hint(storage_of(mount), opened.error().code)));
+    }
+  }
+  return findings.size() == before;
+}
+
+void check_disks(const Instance& instance, std::vector<Finding>& findings) {
+  for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
+    // The provider's warnings cover a drained disk, and one that belongs to a running server.
+    const ComponentHealth health = disk_health(disk);
+    if (!health.is_problem()) continue;
+    findings.push_back({health.subject(), health.cause(),
+                        "mount or replace the disk, or remove it from the configuration", ExitCode::cache});
+  }
+}
+
+// Memory is reserved lazily, so a cache that is too large starts, and gets the process killed when it has filled.
+void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
+  const uint64_t limit_bytes = memory_limit_bytes();
+  uint64_t bytes = cache.near_cache_bytes;
+  std::string_view keys = "near_cache_bytes";
+  if (cache.provider == "embedded") {
+    bytes = cache.embedded.effective_dram_bytes(limit_bytes);
+    keys = "embedded.dram_bytes";
+  } else if (cache.provider == "mooncake") {
+    bytes += cache.mooncake.global_segment_size + cache.mooncake.local_buffer_size;
+    keys = "mooncake.global_segment_size, mooncake.local_buffer_size or near_cache_bytes";
+  }
+  if (bytes < limit_bytes) return;
+  findings.push_back({"cache memory",
+                      fmt::format("the cache may use {}, but this machine or cgroup allows only {}",
+                                  format_bytes(bytes), format_bytes(limit_bytes)),
+                      fmt::format("lower {}, or raise the memory limit", keys), ExitCode::config});
+}
+
+// Returns false if the cache cannot be opened.
+bool check_cache_settings(const Config& config, std::vector<Finding>& findings) {
+  if (!config.cache.enabled || config.cache.provider == "disabled") return true;
+  check_memory(config.cache, findings);
+  return std::ranges::all_of(config.mounts, [&](const MountConfig& mount) {
+    const Result<void> apart = check_cache_not_served(config.cache, mount);
+    if (!apart) findings.push_back(failure_finding("cache disk", apart.error()));
+    return apart.has_value();
+  });
+}
+
+// Runs the start-up of the HTTP server. It uses an instance without mounts, so it does not depend on the other checks.
+void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] bool is_served,
+                        [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kServer.built) {
+    Config without_locks = config;
+    without_locks.pathlock = {};
+    const auto log = Log::open(LogConfig());
+    if (!log) return findings.push_back(failure_finding("server", log.error()));
+    const auto instance = Instance::create(std::move(without_locks), nullptr, nullptr, *log);
+    if (!instance) return findings.push_back(failure_finding("server", instance.error()));
+    const Result<void> started = server::HttpServer::check(**instance, config.server);
+    if (started) return findings.push_back({"server", "can start at " + config.server.address});
+    if (started.error().sys_errno != EADDRINUSE) {
+      return findings.push_back(
+          failure_finding("server", started.error(), "`serve` does not start until this is fixed"));
+    }
+    const std::string in_use = config.server.address + " is in use";
+    if (is_served) return findings.push_back({"server", "the settings are valid; " + in_use});
+    // Without a `server` section, the user may not want a server, or gives its address on the command line.
+    if (config.server == ServerConfig()) return findings.push_back({"server", in_use + "; `serve` needs --address"});
+    findings.push_back({"server", started.error().message,
+                        "to check a server that is running there, use `doctor --server URL`", ExitCode::conflict});
+  }
+}
+
+// Polls a log that does not exist. Unlike a ping, that runs the log's script on a primary, and it changes nothing.
+void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kRedis.built) {
+    const RedisSection* const server = instance.config().cache.coordination_redis();
+    const auto may_span_hosts = [](const MountStatus& mount) {
+      return mount.storage == Storage::s3 || mount.storage == Storage::database_server;
+    };
+    if (server == nullptr || std::ranges::none_of(instance.mounts(), may_span_hosts)) return;
+    CacheConfig settings;
+    settings.redis = *server;
+    settings.redis.read_from_replica = false;
+    const auto client = open_shared_redis_client(settings);
+    if (!client) return findings.push_back(failure_finding("coordination Redis", client.error()));
+    const auto log = open_redis_log(*client, server->key_prefix, /*tree_hash=*/0, "doctor",
+                                    Deadline::in_ms(kCheckTimeoutMs), kCheckTimeoutMs);
+    if (log || log.error().code == ErrorCode::not_found) return findings.push_back({"coordination Redis", "works"});
+    findings.push_back({"coordination Redis", log.error().text(),
+                        "check that the server of cache.coordination.redis is running, and its password and ACL",
+                        ExitCode::cache});
+  }
+}
+
+void check_s3_conditions([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kS3.built) {
+    for (const MountedBackend& mounted : instance.backends()) {
+      const auto* const store = dynamic_cast<const s3::S3FileSystem*>(&*mounted.backend);
+      if (store == nullptr || !store->bucket().endpoint().has_responded) continue;
+      const auto text = s3::describe_conditions(store->bucket(), {.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
+      findings.push_back({"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message});
+    }
+  }
+}
+
+void check_instance(Instance& instance, std::vector<Finding>& findings) {
+  for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
+  for (const std::string& warning : instance.warnings()) {
+    if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
+    findings.push_back({"start", "warning: " + warning});
+  }
+  for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
+  check_s3_conditions(instance, findings);
+  if (instance.lock_server() != nullptr) {
+    const Result<void> reached = redis_check(instance.lock_server())(Deadline::in_ms(kCheckTimeoutMs));
+    findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));
+  }
+  check_coordination_redis(instance, findings);
+  findings.push_back(check_provider(instance));
+  if (!findings.back().passed()) return;
+  for (const std::string& warning : instance.provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
+    findings.push_back({"cache provider", "warning: " + warning});
+  }
+  check_disks(instance, findings);
+}
+
+void check_new_instance(const Config& config, std::vector<Finding>& findings) {
+  const auto instance = Instance::open(config);
+  if (!instance) return findings.push_back(failure_finding("start", instance.error()));
+  check_instance(**instance, findings);
+}
+
+Finding check_module() {
+  const Result<LoadedModule> module = probe_openviking();
+  if (!module && module.error().code == ErrorCode::not_found) {
+    return {"module", fmt::format("warning: unknown, because {}", module.error().message)};
+  }
+  if (!module) return {"module", module.error().message, "", ExitCode::config};
+  if (module->stops) return {"module", module->version_problem, "", ExitCode::config};
+  if (!module->version_problem.empty()) return {"module", "warning: " + module->version_problem};
+  const std::string openviking = fmt::format("OpenViking {} ({})", module->openviking_version, module->python);
+  if (!module->ragfs_version.empty()) {
+    return {"module", fmt::format("{} will load RAGFS {} from {}", openviking, module->ragfs_version, module->file)};
+  }
+  const std::string install = fmt::format("run `{} -m pip install .` in the source directory of RAGFS", module->python);
+  if (module->import_error.empty()) {
+    return {"module", fmt::format("warning: {} will load its own module; to replace it, {}", openviking, install)};
+  }
+  return {"module",
+          fmt::format("{} will load its own module, because the installed one cannot be imported: {}", openviking,
+                      module->import_error),
+          "install the missing library, or " + install, ExitCode::config};
+}
+
+// Applies RAGFS_CONFIG to the cache, as the Python module does. Returns false if that file is invalid.
+bool apply_overlay(Config& config, std::vector<Finding>& findings) {
+  const char* const file = std::getenv("RAGFS_CONFIG");
+  if (file == nullptr || *file == '\0' || file == config.source) return true;
+  const Result<Config> overlay = load_overlay(file, config.cache);
+  if (!overlay) {
+    findings.push_back(failure_finding("RAGFS_CONFIG", overlay.error()));
+    return false;
+  }
+  findings.push_back({"RAGFS_CONFIG", fmt::format("{} is valid and takes precedence", file)});
+  for (const std::string& warning : overlay->warnings) findings.push_back({"RAGFS_CONFIG", "warning: " + warning});
+  config.cache = overlay->cache;
+  return true;
+}
+
+// Removes the storage of an ov.conf that this program cannot open, so that the cache can still be checked.
+void skip_unavailable_storage(Config& config, std::vector<Finding>& findings) {
+  std::error_code error;
+  const auto is_missing = [&](const std::string& path) {
+    return !path.empty() && !std::filesystem::exists(path, error) && !error;
+  };
+  std::string reason;
+  if (!config.encryption.key_service.empty()) {
+    reason = "only OpenViking can fetch the root key from " + config.encryption.key_service;
+  } else if (is_missing(config.mounts[0].local_dir)) {
+    reason = fmt::format("OpenViking will create {} when it starts", config.mounts[0].local_dir);
+  } else if (is_missing(config.encryption.root_key_file)) {
+    reason = fmt::format("OpenViking will create a new root key in {}", config.encryption.root_key_file);
+  } else {
+    return;
+  }
+  findings.push_back({"storage", "not checked, because " + reason});
+  config.mounts.clear();
+  config.mounts_come_later = true;
+  config.encryption = {};
+}
+
+void check_openviking_storage(Config config, std::vector<Finding>& findings) {
+  if (!apply_overlay(config, findings) || !check_cache_settings(config, findings)) return;
+  skip_unavailable_storage(config, findings);
+  if (check_backends(config, findings)) check_new_instance(config, findings);
+}
+
+// Also true if the file is invalid.
+bool uses_ov_conf(Session& session) {
+  if (!session.options().root.empty()) return false;
+  std::error_code error;
+  if (!std::filesystem::is_regular_file(session.source(), error)) return false;  // a pipe can be read only once
+  const Result<std::string> text = read_config_text(session.source());
+  return text && is_json_document(*text);
+}
+
+}  // namespace
+
+std::vector<Finding> run_checks(Session& session, bool is_served) {
+  std::vector<Finding> findings;
+  const bool for_openviking = uses_ov_conf(session);
+  if (for_openviking) findings.push_back(check_module());
+  const auto config = session.load();
+  if (!config) {
+    findings.push_back(failure_finding("configuration", config.error(), std::string(hint_for(config.error().code))));
+    return findings;
+  }
+  findings.push_back({"configuration", session.source() + " is valid"});
+  for (const std::string& warning : config->warnings) {
+    if (std::ranges::count(config->command_warnings, warning) > 0) continue;
+    findings.push_back({"configuration", "warning: " + warning});
+  }
+  if (for_openviking) {
+    check_openviking_storage(*config, findings);
+    return findings;
+  }
+  check_server_start(*config, is_served, findings);
+  const bool may_open_cache = check_cache_settings(*config, findings);
+  if (!check_backends(*config, findings) || !may_open_cache) return findings;
+  session.set_long_running();  // so that the directory watcher is checked too
+  const Result<Instance*> instance = session.instance();
+  if (instance) check_instance(**instance, findings);
+  if (!instance) findings.push_back(failure_finding("start", instance.error()));
+  return findings;
+}
+
+Finding finding_of(const ComponentHealth& component) {
+  if (component.state == HealthState::ok && !component.hint.empty()) {
+    return {component.subject(), "warning: some cached reads wait for the backend", component.hint};
+  }
+  if (component.state == HealthState::ok) {
+    return {component.subject(),
+            component.coordination.empty() ? "works" : "works; coordination mode " + component.coordination};
+  }
+  if (component.state == HealthState::degraded && !component.reason.starts_with(kFailingWritesReason)) {
+    return {component.subject(), "warning: " + component.cause(), component.hint};
+  }
+  const ExitCode code = component.kind == ComponentKind::mount ? ExitCode::io : ExitCode::cache;
+  return {component.subject(), component.cause(), component.hint, code};
+}
+
+}  // namespace ragfs::cli

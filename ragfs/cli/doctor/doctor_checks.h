@@ -1,0 +1,30 @@
+// The checks of the `doctor` command that need no running process: the configuration, everything that `serve` needs to
+// start, the mounts, and the cache. For OpenViking's ov.conf, they follow what the Python module would do.
+// Thread safety: not synchronized; use a Session from one thread at a time.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "ragfs/cli/exit_code.h"
+#include "ragfs/cli/session.h"
+#include "ragfs/runtime/health/health_report.h"
+
+namespace ragfs::cli {
+
+struct Finding {
+  std::string subject;  // "mount /local"
+  std::string detail;   // one sentence
+  std::string hint;     // what the operator should do; may be empty
+  ExitCode code = ExitCode::ok;
+
+  bool passed() const { return code == ExitCode::ok; }
+};
+
+// `is_served`: a running process serves this tree, so it is no failure if server.address is in use.
+std::vector<Finding> run_checks(Session& session, bool is_served = false);
+
+// A component that is down fails the check. A degraded one gives a warning.
+Finding finding_of(const ComponentHealth& component);
+
+}  // namespace ragfs::cli

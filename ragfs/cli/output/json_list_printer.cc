@@ -1,0 +1,27 @@
+#include "ragfs/cli/output/json_list_printer.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+namespace ragfs::cli {
+
+JsonListPrinter::JsonListPrinter(Console& console, Json first, std::string_view key)
+    : console_(console), pending_(json_text(std::move(first))) {
+  pending_.pop_back();  // the closing brace
+  pending_ += fmt::format(",\"{}\":[", key);
+}
+
+void JsonListPrinter::add(Json element) {
+  constexpr size_t kHeldBackBytes = 1 << 20;
+  if (!std::exchange(is_empty_, false)) pending_ += ',';
+  pending_ += json_text(std::move(element));
+  if (pending_.size() < kHeldBackBytes) return;
+  console_.out(pending_);
+  pending_.clear();
+}
+
+void JsonListPrinter::finish(Json rest) { console_.line(pending_ + "]," + json_text(std::move(rest)).substr(1)); }
+
+}  // namespace ragfs::cli

@@ -1,0 +1,144 @@
+#include "ragfs/cli/output/text.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ctime>
+
+#include "ragfs/fs/utf8.h"
+
+namespace ragfs::cli {
+namespace {
+
+// Control characters, zero-width characters, line separators, bidirectional formatting and the byte order mark.
+bool is_unsafe_on_terminal(uint32_t code) {
+  return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
+         (code >= 0x2028 && code <= 0x202E) || (code >= 0x2066 && code <= 0x2069) || code == 0xFEFF;
+}
+
+struct tm split_time(int64_t ns, bool local, int64_t& fraction_ns) {
+  constexpr int64_t kSecond = 1'000'000'000;
+  fraction_ns = ((ns % kSecond) + kSecond) % kSecond;  // not negative, even before 1970
+  const time_t seconds = (ns - fraction_ns) / kSecond;
+  struct tm parts{};
+  if (local) {
+    ::localtime_r(&seconds, &parts);
+  } else {
+    ::gmtime_r(&seconds, &parts);
+  }
+  return parts;
+}
+
+}  // namespace
+
+std::string escape_for_terminal(std::string_view name) {
+  bool clean = true;
+  std::string out;
+  for (std::string_view rest = name; !rest.empty();) {
+    const std::string_view from = rest;
+    const char32_t code = take_code_point(rest);
+    const std::string_view bytes = from.substr(0, from.size() - rest.size());
+    if (code > kMaxCodePoint || is_unsafe_on_terminal(code)) {  // above kMaxCodePoint: an invalid UTF-8 byte
+      clean = false;
+      for (const char byte : bytes) out += fmt::format("\\x{:02x}", static_cast<unsigned char>(byte));
+    } else {
+      out += code == '\\' ? std::string_view("\\\\") : bytes;
+    }
+  }
+  return clean ? std::string(name) : out;
+}
+
+std::string replace_invalid_bytes(std::string_view text) {
+  std::string out;
+  while (!text.empty()) {
+    const char32_t code = take_code_point(text);
+    append_utf8(out, code > kMaxCodePoint ? U'\uFFFD' : code);
+  }
+  return out;
+}
+
+std::string quote_for_shell(std::string_view text) {
+  constexpr std::string_view kPlain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%";
+  if (text.find_first_not_of(kPlain) == std::string_view::npos) return std::string(text);
+  std::string quoted = "'";
+  for (const char c : text) quoted += c == '\'' ? "'\\''" : std::string(1, c);
+  return quoted + '\'';
+}
+
+std::vector<std::string_view> split_text(std::string_view text, char separator) {
+  std::vector<std::string_view> parts;
+  for (size_t end = 0; (end = text.find(separator)) != text.npos; text.remove_prefix(end + 1)) {
+    parts.push_back(text.substr(0, end));
+  }
+  parts.push_back(text);
+  return parts;
+}
+
+size_t depth_of(std::string_view rel_path) { return static_cast<size_t>(std::ranges::count(rel_path, '/')); }
+
+std::string format_bytes(uint64_t bytes) {
+  if (bytes < 1024) return fmt::format("{} B", bytes);
+  static constexpr const char* kUnits[] = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
+  double value = static_cast<double>(bytes) / 1024;
+  size_t unit = 0;
+  while (value >= 1023.95 && unit < 5) {  // a larger value would be printed as 1024.0
+    value /= 1024;
+    ++unit;
+  }
+  return fmt::format("{:.1f} {}", value, kUnits[unit]);
+}
+
+std::string format_count(uint64_t count) {
+  std::string digits = fmt::format("{}", count);
+  for (size_t pos = digits.size(); pos > 3; pos -= 3) digits.insert(pos - 3, ",");
+  return digits;
+}
+
+std::string format_quantity(uint64_t count, std::string_view singular, std::string_view plural) {
+  return fmt::format("{} {}", format_count(count), count == 1 ? singular : plural);
+}
+
+std::string format_duration(int64_t ns) {
+  const auto value = static_cast<double>(ns);
+  if (ns < 1'000) return fmt::format("{} ns", ns);
+  // From 999.5 on, three digits would round to "1e+03", so the next unit begins there.
+  if (ns < 999'500) return fmt::format("{:.3g} us", value / 1e3);
+  if (ns < 999'500'000) return fmt::format("{:.3g} ms", value / 1e6);
+  return fmt::format("{:.2f} s", value / 1e9);
+}
+
+std::string format_local_time(int64_t ns) {
+  int64_t fraction_ns = 0;
+  const struct tm parts = split_time(ns, true, fraction_ns);
+  return fmt::format("{:04}-{:02}-{:02} {:02}:{:02}", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
+                     parts.tm_hour, parts.tm_min);
+}
+
+std::string format_rfc3339(int64_t ns) {
+  int64_t fraction_ns = 0;
+  const struct tm parts = split_time(ns, false, fraction_ns);
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z", parts.tm_year + 1900, parts.tm_mon + 1,
+                     parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, fraction_ns);
+}
+
+std::string format_mode(const FileInfo& info) {
+  std::string out = info.kind == FileKind::directory ? "d" : info.kind == FileKind::other ? "?" : "-";
+  for (int shift = 6; shift >= 0; shift -= 3) {
+    const uint32_t bits = info.mode >> shift;
+    out += (bits & 4) != 0 ? 'r' : '-';
+    out += (bits & 2) != 0 ? 'w' : '-';
+    out += (bits & 1) != 0 ? 'x' : '-';
+  }
+  return out;
+}
+
+std::string_view kind_text(FileKind kind) {
+  switch (kind) {
+    case FileKind::file: return "file";
+    case FileKind::directory: return "directory";
+    case FileKind::other: return "other";
+  }
+  return "other";
+}
+
+}  // namespace ragfs::cli

@@ -1,0 +1,295 @@
+#include "ragfs/cli/transfer/tree_copy.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <deque>
+#include <system_error>
+#include <utility>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
+#include "ragfs/cli/commands/command_support.h"
+#include "ragfs/cli/output/progress.h"
+#include "ragfs/cli/output/text.h"
+#include "ragfs/cli/stop_signals.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::cli {
+namespace {
+
+// Of all threads together. localfs holds up to three descriptors for each file of a batch, and the usual limit is
+// 1,024.
+constexpr size_t kMaxFilesInFlight = 256;
+constexpr size_t kMaxPendingNotices = 1024;  // no task starts while more are waiting to be printed
+constexpr int64_t kCopyPollMs = 100;
+
+// Returns true if the remaining entries would fail in the same way.
+bool concerns_all_files(const Error& error) {
+  return error.code == ErrorCode::network || error.code == ErrorCode::timeout || error.code == ErrorCode::read_only ||
+         error.code == ErrorCode::internal || error.sys_errno == ENOSPC || error.sys_errno == EDQUOT;
+}
+
+class TreeCopy {
+ public:
+  TreeCopy(Session& session, const Context& context, Copier& copier, const TreeCopyOptions& options)
+      : session_(session), context_(context), copier_(copier), options_(options) {}
+
+  CopyCounts run(CopyEntry root) {
+    Progress progress(session_.console(), options_.label, 0);
+    const Path source = root.from;
+    {
+      const MutexLock lock(mutex_);
+      directories_.push_back(std::move(root));
+    }
+    std::vector<Thread> threads;
+    try {
+      while (threads.size() < options_.jobs) threads.emplace_back([this] { work(); });
+      if (progress.enabled()) threads.emplace_back([&] { count_files(source); });
+    } catch (const std::system_error& error) {
+      if (threads.empty()) {  // otherwise continue with fewer threads
+        const Error failure{ErrorCode::io, fmt::format("cannot start a thread: {}", error.what())};
+        return {.failed = 1, .stopped = true, .code = session_.console().report(options_.command, failure)};
+      }
+    }
+    const CopyCounts counts = report_until_done(progress);
+    threads.clear();
+    return counts;
+  }
+
+ private:
+  using Task = std::vector<CopyEntry>;  // one directory, or a batch of files
+
+  struct Notice {
+    Path path;
+    Error error;
+    bool is_warning = false;
+    bool omits_data = false;
+  };
+
+  struct TaskResult {
+    std::vector<CopyEntry> children;
+    std::vector<Notice> notices;
+    CopyCounts counts;
+  };
+
+  bool is_done() const RAGFS_REQUIRES(mutex_) {
+    return running_ == 0 && ((directories_.empty() && files_.empty()) || counts_.stopped);
+  }
+
+  CopyCounts report_until_done(Progress& progress) {
+    ExitCode code = ExitCode::ok;
+    bool is_incomplete = false;
+    CopyCounts counts;
+    for (bool done = false; !done;) {
+      const CopyCounts previous = counts;
+      std::vector<Notice> notices;
+      {
+        const MutexLock lock(mutex_);
+        if (!is_done() && notices_.empty()) reportable_.wait_until(mutex_, Deadline::in_ms(kCopyPollMs));
+        done = is_done();
+        notices.swap(notices_);
+        counts = counts_;
+        progress.set_total(total_files_);
+        runnable_.notify_all();
+      }
+      if (!notices.empty()) progress.clear();
+      for (const Notice& notice : notices) {
+        if (notice.is_warning) {
+          session_.console().warn(options_.command, notice.error.message);
+          is_incomplete = is_incomplete || notice.omits_data;
+        } else {
+          code = first_failure(code, report_path_error(session_, options_.command, notice.path, notice.error));
+        }
+      }
+      progress.advance(counts.files + counts.skipped - previous.files - previous.skipped,
+                       counts.bytes - previous.bytes);
+    }
+    counts.code = first_failure(code, is_incomplete ? ExitCode::unsupported : ExitCode::ok);
+    return counts;
+  }
+
+  // Walks the source a second time, ahead of the copy, to find the total for the progress bar.
+  void count_files(const Path& root) {
+    const InterruptScope waits(stop_check());
+    std::vector<Path> dirs = {root};
+    while (!dirs.empty()) {
+      const Path dir = std::move(dirs.back());
+      dirs.pop_back();
+      uint64_t files = 0;
+      for (const FileInfo& info : copier_.list_source(dir).value_or(std::vector<FileInfo>())) {
+        Result<Path> path = Path::join(dir, info.name);
+        if (!path || !copier_.reason_to_ignore(*path, info).empty()) continue;
+        files += info.is_dir() ? 0 : 1;
+        if (info.is_dir()) dirs.push_back(*std::move(path));
+      }
+      const MutexLock lock(mutex_);
+      total_files_ += files;
+      if (is_done()) return;
+    }
+  }
+
+  void work() {
+    const InterruptScope waits(stop_check());
+    while (const std::optional<Task> task = take_task()) {
+      TaskResult result;
+      try {
+        if (context_.should_stop()) {
+          result.notices.push_back({task->front().from, Error{ErrorCode::timeout, ""}});
+        } else if (task->front().info.is_dir()) {
+          open_directory(task->front(), result);
+        } else {
+          copy_files(*task, result);
+        }
+      } catch (const std::bad_alloc&) {
+        result.notices.push_back({task->front().from, Error{ErrorCode::full, "not enough memory"}});
+      }
+      finish_task(*task, std::move(result));
+    }
+  }
+
+  std::optional<Task> take_task() {
+    const MutexLock lock(mutex_);
+    while (!is_done() && !counts_.stopped) {
+      Task task = notices_.size() > kMaxPendingNotices ? Task() : try_take_task();
+      if (!task.empty()) {
+        ++running_;
+        return task;
+      }
+      runnable_.wait_until(mutex_, Deadline::in_ms(kCopyPollMs));
+    }
+    return std::nullopt;
+  }
+
+  // Lists directories only until a batch is full. A batch spans directories, so that small ones share their syncs.
+  Task try_take_task() RAGFS_REQUIRES(mutex_) {
+    const size_t max_files = std::min(files_.size(), std::max<size_t>(kMaxFilesInFlight / options_.jobs, 1));
+    size_t count = 0;
+    for (uint64_t bytes = 0; count < max_files; ++count) {
+      bytes += files_[count].info.size;
+      if (bytes > kCopyBatchBytes && count > 0) break;
+    }
+    const bool may_grow = count == files_.size();
+    Task task;
+    if (may_grow && !directories_.empty()) {
+      task.push_back(std::move(directories_.back()));
+      directories_.pop_back();
+      ++listing_;
+    } else if (!may_grow || listing_ == 0) {
+      for (; count > 0; --count, files_.pop_front()) task.push_back(std::move(files_.front()));
+    }
+    return task;
+  }
+
+  void finish_task(const Task& task, TaskResult result) {
+    const MutexLock lock(mutex_);
+    --running_;
+    if (task.front().info.is_dir()) --listing_;
+    for (CopyEntry& child : result.children) (child.info.is_dir() ? directories_ : files_).push_back(std::move(child));
+    counts_.files += result.counts.files;
+    counts_.bytes += result.counts.bytes;
+    counts_.directories += result.counts.directories;
+    counts_.skipped += result.counts.skipped;
+    for (Notice& notice : result.notices) {
+      if (!notice.is_warning && stop_requested()) {  // the entry was interrupted and has not failed
+        counts_.stopped = true;
+        continue;
+      }
+      ++(notice.is_warning ? counts_.ignored : counts_.failed);
+      if (!notice.is_warning && concerns_all_files(notice.error) && std::exchange(counts_.stopped, true)) continue;
+      notices_.push_back(std::move(notice));
+    }
+    runnable_.notify_all();
+    if (is_done() || !notices_.empty()) reportable_.notify_one();
+  }
+
+  void open_directory(const CopyEntry& dir, TaskResult& result) {
+    Result<std::vector<FileInfo>> children = copier_.list_source(dir.from);
+    if (!children) return result.notices.push_back({dir.from, std::move(children.error())});
+    std::erase_if(*children, [&](const FileInfo& child) { return leave_out(dir, child, result); });
+    Result<std::vector<FileInfo>> existing = copier_.open_target(dir, *children);
+    if (!existing) return result.notices.push_back({dir.from, std::move(existing.error())});
+    ++result.counts.directories;
+    std::ranges::sort(*existing, {}, &FileInfo::name);
+    std::ranges::sort(*children, {}, &FileInfo::name);
+    for (FileInfo& child : *children) {
+      CopyEntry entry{*Path::join(dir.from, child.name), *Path::join(dir.to, child.name), std::move(child), {}};
+      const auto found = std::ranges::lower_bound(*existing, entry.info.name, {}, &FileInfo::name);
+      if (found != existing->end() && found->name == entry.info.name) entry.existing = *found;
+      if (entry.existing && entry.existing->kind != entry.info.kind) {
+        const bool is_other = entry.existing->kind == FileKind::other;
+        const std::string message = fmt::format("{}: not copied; the target has a {} of this name", entry.from.text(),
+                                                is_other ? "symlink or special file" : kind_text(entry.existing->kind));
+        result.notices.push_back({entry.from, Error{ErrorCode::already_exists, message}});
+        continue;
+      }
+      result.children.push_back(std::move(entry));
+    }
+  }
+
+  // Returns true, and adds a notice, if `child` is ignored or its name is not valid at either end. A stored name such
+  // as ".." therefore never becomes part of a path.
+  bool leave_out(const CopyEntry& dir, const FileInfo& child, TaskResult& result) {
+    const Result<Path> from = Path::join(dir.from, child.name);
+    const Result<Path> to = from ? Path::join(dir.to, child.name) : from;
+    if (!to) {
+      result.notices.push_back({from.value_or(dir.from), to.error()});
+      return true;
+    }
+    const std::string_view reason = copier_.reason_to_ignore(*from, child);
+    if (reason.empty()) return false;
+    const Error warning{ErrorCode::not_supported, fmt::format("{}: ignored: {}", from->text(), reason)};
+    const bool is_foreign = is_internal_name(child.name) && (child.is_dir() || !is_lock_file_name(child.name));
+    result.notices.push_back({*from, warning, /*is_warning=*/true, is_foreign || reason == kSpecialFileReason});
+    return true;
+  }
+
+  void copy_files(const Task& files, TaskResult& result) {
+    std::vector<Result<CopiedFile>> copied = copier_.copy(files);
+    for (size_t i = 0; i < files.size(); ++i) {
+      if (!copied[i]) {
+        result.notices.push_back({files[i].from, std::move(copied[i].error())});
+        continue;
+      }
+      ++(copied[i]->skipped ? result.counts.skipped : result.counts.files);
+      result.counts.bytes += copied[i]->bytes;
+    }
+  }
+
+  Session& session_;
+  const Context& context_;
+  Copier& copier_;
+  const TreeCopyOptions& options_;
+  Mutex mutex_;
+  CondVar runnable_;
+  CondVar reportable_;
+  std::deque<CopyEntry> directories_ RAGFS_GUARDED_BY(mutex_);  // a stack, which keeps the copy depth first
+  std::deque<CopyEntry> files_ RAGFS_GUARDED_BY(mutex_);
+  size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;  // tasks
+  size_t listing_ RAGFS_GUARDED_BY(mutex_) = 0;  // those of the running tasks that are directories
+  std::vector<Notice> notices_ RAGFS_GUARDED_BY(mutex_);
+  CopyCounts counts_ RAGFS_GUARDED_BY(mutex_);
+  uint64_t total_files_ RAGFS_GUARDED_BY(mutex_) = 0;
+};
+
+}  // namespace
+
+size_t default_write_jobs(const Instance& instance, PathView target) {
+  const Result<Mount> mount = instance.table().mount_of(target);
+  for (const MountConfig& config : instance.config().mounts) {
+    if (!mount || Path::parse(config.path) != mount->path) continue;
+    // SQLite runs one write transaction at a time. More threads would only wait, and could exceed busy_timeout_ms.
+    if (config.type == "sqlfs" && config.sql.backend == "sqlite") return 1;
+    // Fewer threads get larger batches, which need fewer syncs.
+    if (config.type == "localfs") return kDefaultCopyJobs / 2;
+  }
+  return kDefaultCopyJobs;
+}
+
+CopyCounts copy_tree(Session& session, const Context& context, Copier& copier, CopyEntry root,
+                     const TreeCopyOptions& options) {
+  return TreeCopy(session, context, copier, options).run(std::move(root));
+}
+
+}  // namespace ragfs::cli

@@ -1,0 +1,296 @@
+#include "ragfs/runtime/admin/admin.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/runtime/admin/admin_reports.h"
+#include "ragfs/runtime/health/health_monitor.h"
+#include "ragfs/runtime/instance.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kDefaultHotKeys = 20;
+constexpr int64_t kMaxGraceMs = 3'600'000;
+constexpr int64_t kDrainWaitMs = 2'000;  // per call, so that a long grace period does not occupy a thread
+constexpr int64_t kHealthWaitMs = 5'000;
+constexpr int64_t kEpochChangeTimeoutMs = 10'000;  // unless the caller has a deadline
+
+// One call of an operation. The accessors fail with invalid_argument and name the argument.
+struct AdminCall {
+  Instance& instance;
+  const Json& arguments;
+  const Context& ctx;
+  HostDetails details;
+
+  Result<std::string> text(const std::string& name) const {
+    const auto found = arguments.find(name);
+    if (found == arguments.end()) return fail(ErrorCode::invalid_argument, name + " is missing");
+    if (!found->is_string()) return fail(ErrorCode::invalid_argument, name + " must be a string");
+    if (found->get<std::string>().empty()) return fail(ErrorCode::invalid_argument, name + " must not be empty");
+    return found->get<std::string>();
+  }
+
+  Result<Path> path() const {
+    const auto value = text("path");
+    return value ? Path::parse(*value) : std::unexpected(value.error());
+  }
+
+  Result<int64_t> integer(const std::string& name, int64_t min, int64_t max, int64_t default_value) const {
+    const auto found = arguments.find(name);
+    if (found == arguments.end()) return default_value;
+    // An unsigned value above INT64_MAX converts to a negative one, and no minimum is negative.
+    if (found->is_number_integer() && found->get<int64_t>() >= min && found->get<int64_t>() <= max) {
+      return found->get<int64_t>();
+    }
+    return fail(ErrorCode::invalid_argument, fmt::format("{} must be an integer from {} to {}", name, min, max));
+  }
+
+  Deadline epoch_change_deadline() const {
+    return ctx.deadline.is_never() ? Deadline::in_ms(kEpochChangeTimeoutMs) : ctx.deadline;
+  }
+};
+
+Result<Json> reply_if_done(const Result<void>& done, std::string_view message) {
+  if (!done) return std::unexpected(done.error());
+  return Json{{"message", message}};
+}
+
+Result<Json> admin_health(const AdminCall& call) {
+  const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kHealthWaitMs));
+  return Json{{"components", components_json(call.instance.health().check_now(until))}};
+}
+
+Result<Json> admin_stats(const AdminCall& call) {
+  return cache_stats_json(with_host_details(call.instance.cache_report(), call.details));
+}
+
+Result<Json> admin_on(const AdminCall& call) { return reply_if_done(call.instance.set_cache_on(true), "cache is on"); }
+
+Result<Json> admin_off(const AdminCall& call) {
+  return reply_if_done(call.instance.set_cache_on(false), "cache is off");
+}
+
+Result<Json> admin_flush(const AdminCall& call) {
+  return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "cache is empty");
+}
+
+Result<Json> admin_invalidate(const AdminCall& call) {
+  const auto path = call.path();
+  if (!path) return std::unexpected(path.error());
+  return reply_if_done(call.instance.invalidate(*path), "invalidated");
+}
+
+Result<Json> admin_verify(const AdminCall& call) {
+  const auto path = call.path();
+  if (!path) return std::unexpected(path.error());
+  const auto report = call.instance.verify_cache(call.ctx, *path);
+  if (!report) return std::unexpected(report.error());
+  return Json{{"scanned_paths", report->scanned_paths}, {"objects", report->objects},
+              {"unreadable", report->unreadable},       {"skipped_directories", report->skipped_directories},
+              {"mismatches", report->mismatches},       {"mismatched_paths", report->mismatched_paths}};
+}
+
+Result<Json> admin_top(const AdminCall& call) {
+  const auto path = call.path();
+  if (!path) return std::unexpected(path.error());
+  const auto limit = call.integer("limit", 1, Admin::kMaxHotKeys, kDefaultHotKeys);
+  if (!limit) return std::unexpected(limit.error());
+  auto keys = call.instance.hot_keys(*path, static_cast<size_t>(*limit) + 1);
+  if (!keys) return std::unexpected(keys.error());
+  const bool more = keys->size() > static_cast<size_t>(*limit);
+  if (more) keys->pop_back();
+  Json list = Json::array();
+  for (const HotKey& key : *keys) {
+    Json entry = json_with_name("path", key.path);
+    entry["kind"] = key.kind == ObjectKind::file ? "file" : "listing";
+    entry["reads"] = key.reads;
+    list.push_back(std::move(entry));
+  }
+  return Json{{"keys", std::move(list)}, {"more", more}};
+}
+
+Result<WarmReport> load_selected(const AdminCall& call) {
+  const auto path = call.path();
+  if (!path) return std::unexpected(path.error());
+  const auto load = call.arguments.contains("load") ? call.text("load") : Result<std::string>("hot_keys");
+  if (!load) return std::unexpected(load.error());
+  const auto token = call.arguments.contains("token") ? call.text("token") : Result<std::string>();
+  if (!token) return std::unexpected(token.error());
+  if (*load == "subtree") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::load);
+  if (*load == "listings") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::count);
+  if (*load == "check") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::check);
+  if (*load != "hot_keys")
+    return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
+  if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
+  return call.instance.warm_cache(call.ctx, *path);
+}
+
+Result<Json> admin_warm(const AdminCall& call) {
+  const auto report = load_selected(call);
+  if (!report) return std::unexpected(report.error());
+  // Warming also succeeds while the cache is off or bypassed, although it then stores nothing.
+  const CacheReport cache = call.instance.cache_report();
+  if (cache.configured && !cache.on) {
+    return fail_client_safe(ErrorCode::unavailable, "the cache is turned off; run `ragfs cache on` first");
+  }
+  if (cache.availability != "active" || cache.state == "open") {
+    return fail_client_safe(ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
+  }
+  return Json{{"keys", report->keys},       {"cached", report->cached},       {"read", report->read},
+              {"bytes", report->bytes},     {"not_found", report->not_found}, {"failed", report->failed},
+              {"missing", report->missing}, {"skipped", report->skipped},     {"next_token", report->next}};
+}
+
+Result<Json> admin_purge(const AdminCall& call) {
+  const auto account = call.text("account");
+  if (!account) return std::unexpected(account.error());
+  if (account->contains('/')) {
+    return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
+  }
+  const auto erased = call.instance.purge_account(*account, call.ctx.deadline);
+  if (!erased) return std::unexpected(erased.error());
+  return Json{{"erased", *erased}};
+}
+
+// A caller that may not see host paths gets the disk's position, such as "0", as its directory.
+Json disk_json(const ProviderDisk& disk, size_t position, HostDetails details) {
+  const bool shown = details == HostDetails::shown;
+  return {{"directory", shown ? disk.directory : std::to_string(position)},
+          {"state", disk.state_name()},
+          {"reason", shown ? disk.reason : ""},
+          {"objects", disk.objects},
+          {"used_bytes", disk.used_bytes},
+          {"capacity_bytes", disk.capacity_bytes}};
+}
+
+struct NamedDisk {
+  size_t position = 0;
+  std::string directory;
+};
+
+// Resolves the argument "directory", which is a path or a position. Errors: invalid_argument, not_found, not_supported.
+Result<NamedDisk> find_disk(const AdminCall& call) {
+  const auto name = call.text("directory");
+  if (!name) return std::unexpected(name.error());
+  const auto disks = call.instance.disks();
+  if (!disks) return std::unexpected(disks.error());
+  const auto normal = [](const std::string& path) { return std::filesystem::path(path + "/").lexically_normal(); };
+  for (size_t position = 0; position < disks->size(); ++position) {
+    const std::string& directory = (*disks)[position].directory;
+    if (normal(*name) == normal(directory) || *name == std::to_string(position)) return NamedDisk{position, directory};
+  }
+  return fail_client_safe(ErrorCode::not_found,
+                          fmt::format("{} is not a cache disk of this process; see `ragfs disk list`", *name));
+}
+
+Result<Json> current_disk_json(const AdminCall& call, size_t position) {
+  const auto disks = call.instance.disks();
+  if (!disks) return std::unexpected(disks.error());
+  return disk_json(disks->at(position), position, call.details);
+}
+
+Result<Json> admin_disks(const AdminCall& call) {
+  const auto disks = call.instance.disks();
+  if (!disks) return std::unexpected(disks.error());
+  Json list = Json::array();
+  for (const ProviderDisk& disk : *disks) list.push_back(disk_json(disk, list.size(), call.details));
+  return Json{{"disks", std::move(list)}};
+}
+
+// While `can_unmount` is false, the drain continues in the background. The client repeats the call to wait again.
+Result<Json> admin_drain(const AdminCall& call) {
+  const auto grace_ms = call.integer("grace_ms", 0, kMaxGraceMs, 0);
+  if (!grace_ms) return std::unexpected(grace_ms.error());
+  const auto disk = find_disk(call);
+  if (!disk) return std::unexpected(disk.error());
+  const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kDrainWaitMs));
+  const auto drained = call.instance.drain_disk(disk->directory, *grace_ms, until);
+  if (!drained && drained.error().code != ErrorCode::timeout) return std::unexpected(drained.error());
+  auto json = current_disk_json(call, disk->position);
+  if (!json) return json;
+  return Json{{"can_unmount", drained.has_value()}, {"disk", *json}};
+}
+
+Result<Json> admin_attach(const AdminCall& call) {
+  const auto disk = find_disk(call);
+  if (!disk) return std::unexpected(disk.error());
+  const auto attached = call.instance.attach_disk(disk->directory, call.ctx.deadline);
+  if (!attached) return std::unexpected(attached.error());
+  return current_disk_json(call, disk->position);
+}
+
+enum class AdminKind : uint8_t {
+  query,
+  disk_command,
+  cache_command,  // would succeed without any effect in a process that cannot use the cache
+};
+
+struct AdminOperation {
+  std::string_view name;
+  AdminKind kind;
+  Result<Json> (*run)(const AdminCall&);
+};
+
+constexpr AdminOperation kAdminOperations[] = {
+    {"health", AdminKind::query, admin_health},
+    {"cache/stats", AdminKind::query, admin_stats},
+    {"cache/top", AdminKind::query, admin_top},
+    {"cache/on", AdminKind::cache_command, admin_on},
+    {"cache/off", AdminKind::cache_command, admin_off},
+    {"cache/flush", AdminKind::cache_command, admin_flush},
+    {"cache/invalidate", AdminKind::cache_command, admin_invalidate},
+    {"cache/verify", AdminKind::cache_command, admin_verify},
+    {"cache/warm", AdminKind::cache_command, admin_warm},
+    {"cache/purge", AdminKind::cache_command, admin_purge},
+    {"disks", AdminKind::query, admin_disks},
+    {"disks/drain", AdminKind::disk_command, admin_drain},
+    {"disks/attach", AdminKind::disk_command, admin_attach},
+};
+
+const AdminOperation* find_operation(std::string_view name) {
+  const auto* const found = std::ranges::find(kAdminOperations, name, &AdminOperation::name);
+  return found == std::end(kAdminOperations) ? nullptr : found;
+}
+
+}  // namespace
+
+Admin::Admin(Instance& instance, const LatencyHistogram* request_latency)
+    : instance_(instance), request_latency_(request_latency), started_ns_(Clock::system().monotonic_ns()) {}
+
+bool Admin::is_query(std::string_view operation) {
+  const AdminOperation* const found = find_operation(operation);
+  return operation == "status" || (found != nullptr && found->kind == AdminKind::query);
+}
+
+Result<Json> Admin::call(std::string_view operation, const Json& arguments, const Context& ctx,
+                         HostDetails details) const {
+  if (operation == "status") {
+    return status_json(instance_, (Clock::system().monotonic_ns() - started_ns_) / kNsPerMs, request_latency_, details);
+  }
+  const AdminOperation* const found = find_operation(operation);
+  if (found == nullptr) {
+    return fail(ErrorCode::not_supported,
+                fmt::format("unknown operation {}; use the same version of RAGFS as the process", operation));
+  }
+  if (found->kind == AdminKind::cache_command && instance_.cache_report().availability == "off") {
+    return fail_client_safe(ErrorCode::unavailable,
+                            "the cache provider of this process could not be started; run `ragfs doctor`");
+  }
+  return found->run({instance_, arguments, ctx, details});
+}
+
+Error error_from_reply(std::string_view kind, std::string_view text) {
+  for (size_t i = 0; i < kErrorCodeCount; ++i) {
+    const auto code = static_cast<ErrorCode>(i);
+    if (kind_name(code) != kind) continue;
+    const std::string label = fmt::format("{}: ", kind_label(code));  // Error::text() adds it again
+    return {code, std::string(text.starts_with(label) ? text.substr(label.size()) : text)};
+  }
+  return {ErrorCode::io, std::string(text)};
+}
+
+}  // namespace ragfs

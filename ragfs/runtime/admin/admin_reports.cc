@@ -1,0 +1,171 @@
+#include "ragfs/runtime/admin/admin_reports.h"
+
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/build_config.h"
+#include "ragfs/runtime/instance.h"
+
+namespace ragfs {
+namespace {
+
+// The values of other labels may be host paths or server addresses.
+bool is_public_label(std::string_view name) {
+  return name == "op" || name == "kind" || name == "status" || name == "errno" || name == "reason";
+}
+
+Json counters_json(const std::vector<std::pair<std::string, uint64_t>>& counters) {
+  Json json = Json::object();
+  for (const auto& [name, value] : counters) json[name] = value;
+  return json;
+}
+
+Json coordination_json(const CacheReport& report) {
+  Json json = Json::object();
+  for (const CacheMountReport& mount : report.mounts) {
+    if (!mount.coordination) continue;
+    const CoordinationStatus& status = *mount.coordination;
+    json[mount.path] = {{"mode", mode_name(status.mode)},
+                        {"reason", status.reason},
+                        {"epoch_changes", status.epoch_changes},
+                        {"gaps", status.gaps},
+                        {"polls", status.polls},
+                        {"record_reads", status.record_reads}};
+    if (!mount.scan_warning.empty()) json[mount.path]["scan_warning"] = mount.scan_warning;
+  }
+  return json;
+}
+
+Json histogram_json(const LatencySnapshot& latency) {
+  return {{"count", latency.count}, {"sum_ns", latency.sum_ns}, {"buckets", latency.buckets}};
+}
+
+Json requests_json(const Instance& instance, const LatencyHistogram* request_latency) {
+  uint64_t total = 0;
+  uint64_t errors = 0;
+  LatencySnapshot latency;
+  for (const MountOperations& mount : instance.operations()) {
+    for (const OperationSnapshot& stats : mount.operations) {
+      total += stats.count;
+      errors += stats.errors;
+      // Without the weight, the operations that are always timed would dominate the quantiles.
+      const uint64_t weight = is_sampled(stats.operation) ? kLatencySampling : 1;
+      for (size_t i = 0; i < kLatencyBuckets; ++i) {
+        latency.buckets[i] += stats.buckets[i] * weight;
+        latency.count += stats.buckets[i] * weight;
+      }
+      latency.sum_ns += stats.avg_ns * stats.timed * weight;
+    }
+  }
+  if (request_latency != nullptr) latency = request_latency->snapshot();
+  return {{"total", total}, {"errors", errors}, {"latency", histogram_json(latency)}};
+}
+
+Json backend_json(const Instance& instance, const CacheReport& report) {
+  uint64_t requests = 0;
+  for (const MountedBackend& mount : instance.backends()) {
+    if (mount.calls == nullptr) continue;
+    for (const OperationSnapshot& stats : mount.calls->snapshot()) requests += stats.count;
+  }
+  LatencySnapshot latency;
+  for (const CacheLatency& each : report.latencies) {
+    if (each.name.starts_with("backend_")) latency += each.histogram;
+  }
+  return {{"requests", requests}, {"latency", histogram_json(latency)}};
+}
+
+Json tiers_json(const Instance& instance, const CacheReport& report, HostDetails details) {
+  Json tiers = Json::array();
+  const auto add = [&](std::string_view kind, std::string_view name, std::string_view state, uint64_t objects,
+                       uint64_t used_bytes, uint64_t capacity_bytes) {
+    tiers.push_back({{"kind", kind},
+                     {"name", name},
+                     {"state", state},
+                     {"objects", objects},
+                     {"used_bytes", used_bytes},
+                     {"capacity_bytes", capacity_bytes}});
+  };
+  std::map<std::string, uint64_t> metrics;
+  for (const ProviderMetric& metric : report.provider_metrics) {
+    if (metric.value > 0) metrics[metric.name] = static_cast<uint64_t>(metric.value);
+  }
+  const auto add_memory = [&](std::string_view kind, const std::string& prefix) {
+    if (const uint64_t capacity_bytes = metrics[prefix + "capacity_bytes"]; capacity_bytes > 0) {
+      add(kind, kind, "serving", metrics[prefix + "objects"], metrics[prefix + "bytes"], capacity_bytes);
+    }
+  };
+  add_memory("near", "near_");
+  add_memory("memory", "dram_");
+  size_t position = 0;
+  for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
+    const std::string name = details == HostDetails::shown ? disk.directory : std::to_string(position++);
+    add("disk", name, disk.state_name(), disk.objects, disk.used_bytes, disk.capacity_bytes);
+  }
+  return tiers;
+}
+
+}  // namespace
+
+CacheReport with_host_details(CacheReport report, HostDetails details) {
+  if (details == HostDetails::shown) return report;
+  for (CacheMountReport& mount : report.mounts) {
+    if (mount.coordination) mount.coordination->reason.clear();
+  }
+  std::map<std::string, size_t> numbers;
+  for (ProviderMetric& metric : report.provider_metrics) {
+    for (auto& [name, value] : metric.labels) {
+      if (!is_public_label(name)) value = std::to_string(numbers.try_emplace(value, numbers.size()).first->second);
+    }
+  }
+  return report;
+}
+
+Json cache_stats_json(const CacheReport& report) {
+  const uint64_t lookups = report.hits + report.misses;
+  Json json = {{"configured", report.configured},
+               {"on", report.on},
+               {"provider", report.provider},
+               {"state", report.state},
+               {"availability", report.availability},
+               {"coordination", coordination_json(report)},
+               {"hits", report.hits},
+               {"misses", report.misses},
+               {"hit_rate", lookups == 0 ? 0.0 : static_cast<double>(report.hits) / static_cast<double>(lookups)},
+               {"inflight_active", report.inflight_active},
+               {"retry_pending", report.retry_pending},
+               {"counters", counters_json(report.counters)},
+               {"mounts", Json::object()},
+               {"latencies", Json::object()},
+               {"provider_metrics", Json::object()}};
+  for (const CacheMountReport& mount : report.mounts) json["mounts"][mount.path] = counters_json(mount.counters);
+  for (const CacheLatency& latency : report.latencies) {
+    const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
+    json["latencies"][name] = {{"samples", latency.histogram.count},
+                               {"p50_ns", latency.histogram.quantile_ns(0.5)},
+                               {"p99_ns", latency.histogram.quantile_ns(0.99)}};
+  }
+  for (const ProviderMetric& metric : report.provider_metrics) {
+    json["provider_metrics"][metric.full_name()] = json_number(metric.value);
+  }
+  return json;
+}
+
+Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHistogram* request_latency,
+                 HostDetails details) {
+  const CacheReport report = with_host_details(instance.cache_report(), details);
+  return {{"version", RAGFS_VERSION},
+          {"uptime_ms", uptime_ms},
+          {"requests", requests_json(instance, request_latency)},
+          {"cache",
+           {{"configured", report.configured},
+            {"on", report.on},
+            {"provider", report.provider},
+            {"availability", report.availability},
+            {"coordination", coordination_json(report)},
+            {"hits", report.hits},
+            {"misses", report.misses}}},
+          {"backend", backend_json(instance, report)},
+          {"tiers", tiers_json(instance, report, details)}};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,575 @@
+#include "ragfs/runtime/caching/cache_layer.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <initializer_list>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/base/encoding.h"
+#include "ragfs/base/log_value.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/random.h"
+#include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/json/json.h"
+#include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/local_mounts.h"
+#include "ragfs/runtime/caching/process_cache.h"
+#include "ragfs/runtime/caching/tree_watch.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kUnwatchedRevalidateMs = 1'000;
+
+CachePolicyConfig policy_config(const CacheConfig& cache) {
+  CachePolicyConfig out;
+  out.max_file_size_bytes = cache.max_file_size_bytes;
+  out.max_listing_bytes = cache.max_listing_bytes;
+  out.write_admission = cache.write_admission == "all" ? WriteAdmission::all : WriteAdmission::read_before;
+  out.cacheable_prefixes = cache.cacheable_prefixes;
+  out.bypass_prefixes = cache.bypass_prefixes;
+  out.bypass_globs = cache.bypass_globs;
+  out.permission_dependent_prefixes = cache.permission_dependent_prefixes;
+  out.negative_only_prefixes = cache.negative_only_prefixes;
+  out.no_prefetch_prefixes = cache.no_prefetch_prefixes;
+  out.preferred_names = cache.preferred_names;
+  out.negative_names = cache.negative.names;
+  out.negative_ttl_ms = cache.negative.ttl_ms;
+  return out;
+}
+
+const char* breaker_state_name(BreakerState state) {
+  switch (state) {
+    case BreakerState::closed: return "closed";
+    case BreakerState::open: return "open";
+    case BreakerState::probing: return "probing";
+  }
+  return "closed";
+}
+
+// Only the Redis provider can be opened a second time. An engine's SDK or a program's own provider may have lost its
+// threads, so a child uses its own memory instead. No entry's validity depends on the provider.
+Config config_for_child(Config config) {
+  CacheConfig& cache = config.cache;
+  if (cache.custom_provider != nullptr || (cache.provider != "redis" && cache.provider != "disabled")) {
+    cache.provider = "embedded";
+    cache.custom_provider = nullptr;
+  }
+  cache.embedded.disk = {};  // the directories belong to the parent
+  cache.warm_on_start = false;
+  return config;
+}
+
+// The backend keeps the files that it has opened. The watcher, the presence locks and a child of fork() open them by
+// name later, when the working directory or a symlink may have changed.
+MountedTree with_canonical_paths(MountedTree tree) {
+  for (std::string* path : {&tree.config.local_dir, &tree.config.sql.db_path}) {
+    std::error_code error;
+    const std::filesystem::path resolved = std::filesystem::canonical(*path, error);
+    if (!error) *path = resolved;
+  }
+  return tree;
+}
+
+// Grants no log, so that reads revalidate and mutations fail.
+class FailedLogSource final : public LogSource {
+ public:
+  explicit FailedLogSource(Error error) : error_(std::move(error)) {}
+  Result<LogGrant> acquire(LogNeed, uint64_t, Deadline) override { return std::unexpected(error_); }
+
+ private:
+  const Error error_;
+};
+
+// Logs the changes of a tree's mode, once its first mount is complete.
+class ModeLog {
+ public:
+  ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
+
+  // `is_quiet`: a working mode is logged only after a warning.
+  void start(bool is_quiet) {
+    is_quiet_ = is_quiet;
+    is_started_ = true;
+  }
+  void write(const CoordinationStatus& status) {
+    if (!is_started_) return;
+    const bool revalidates = status.mode == CoordinationMode::revalidate;
+    if (revalidates) is_quiet_ = false;
+    if (is_quiet_) return;
+    log_->write_rate_limited(
+        revalidates ? LogLevel::warn : LogLevel::info,
+        fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
+                    revalidates ? " reason=" + dump(Json(status.reason)) : ""));
+  }
+
+ private:
+  const std::shared_ptr<Log> log_;
+  const std::string mount_;
+  std::atomic<bool> is_started_{false};
+  std::atomic<bool> is_quiet_{false};
+};
+
+// The first scan of a large local tree is no reason for a warning. Nor is a tree that was never written.
+bool needs_warning(const CoordinationStatus& status) {
+  return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned") &&
+         !status.reason.contains("no epoch record yet");
+}
+
+// Adds the statistics of single-flight reads and of provider calls.
+void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
+  const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
+  const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
+    return (domain.fills().file_flights().counts().*counter).load() +
+           (domain.fills().listing_flights().counts().*counter).load();
+  };
+  const uint64_t followers = sum_flights(&InflightCounts::followers);
+  const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
+  count("inflight_leader", sum_flights(&InflightCounts::leaders));
+  count("inflight_follower", followers);
+  count("inflight_backend_saved", followers - std::min(followers, timeouts));
+  count("inflight_timeout", timeouts);
+  count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
+  count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
+  count("inflight_overflow", sum_flights(&InflightCounts::overflows));
+  const GuardCounts calls = domain.provider().counts();
+  uint64_t errors = 0;
+  for (size_t i = 0; i < kErrorCodeCount; ++i) {
+    if (calls.errors[i] == 0) continue;
+    errors += calls.errors[i];
+    report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
+  }
+  count("error", errors);
+  count("provider_bypassed", calls.shed);
+  count("breaker_opened", calls.opened);
+  count("breaker_probe", calls.probes);
+  count("bypass_ms", calls.open_ns / 1'000'000);
+  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
+  report.retry_pending = domain.invalidation_worker().pending();
+  const GuardLatencies latencies = domain.provider().latencies();
+  report.latencies.push_back({"get", "", latencies.gets});
+  report.latencies.push_back({"set", "", latencies.puts});
+  report.latencies.push_back({"delete", "", latencies.erases});
+  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
+  waits += domain.fills().listing_flights().counts().waits.snapshot();
+  report.latencies.push_back({"inflight_wait", "", waits});
+}
+
+}  // namespace
+
+std::string_view mode_name(CoordinationMode mode) {
+  return mode == CoordinationMode::host ? "host" : mode == CoordinationMode::redis ? "redis" : "revalidate";
+}
+
+// Everything that a process needs to open the cache of a mount.
+struct CacheLayer::MountPlan {
+  std::shared_ptr<FileSystem> backend;
+  MountedTree tree;
+  CachedMountConfig config;
+  bool watches = false;
+};
+
+CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process)
+    : config_(std::move(config)),
+      log_(std::move(log)),
+      process_(std::move(process)),
+      fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+        abandon(&process_mutex_, &process_);
+        unwrapped_counts_.clear();
+      }) {}
+
+CacheLayer::~CacheLayer() {
+  constexpr int64_t kTimeoutMs = 1'000;
+  (void)close(Deadline::in_ms(kTimeoutMs));
+}
+
+Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, std::vector<std::string>& warnings,
+                                                     std::shared_ptr<Log> log) {
+  auto joined = ProcessCache::join(config, log, warnings);
+  if (!joined) return std::unexpected(std::move(joined.error()));
+  return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), *std::move(joined)));
+}
+
+std::shared_ptr<ProcessCache> CacheLayer::process() const {
+  const MutexLock lock(process_mutex_);
+  if (process_ != nullptr) return process_;
+  Config config = config_for_child(config_);
+  if (closed_) config.cache.enabled = false;
+  std::vector<std::string> warnings;
+  auto joined = ProcessCache::join(config, log_, warnings);
+  if (!joined) {
+    warnings.push_back(joined.error().text() + "; this child process continues without the cache");
+    config.cache.enabled = false;
+    joined = ProcessCache::join(config, log_, warnings);  // opens nothing that can fail
+  }
+  for (const std::string& warning : warnings) log_->write(LogLevel::warn, warning);
+  return process_ = std::move(joined).value();
+}
+
+CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount, const Path& path) const {
+  const FileSystemTraits& traits = mount.backend->traits();
+  CachedMountConfig config;
+  config.mount_path = path.text();
+  if (const auto& outer = mount.location.tree.backend) config.identity = outer->traits().identity;
+  config.identity_prefix = mount.location.prefix;
+  config.enabled = configured() && mount.config->cache && !traits.identity.empty();
+  config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
+  config.revalidate_ms = traits.process_local ? 0 : mount.config->revalidate_ms;
+  if (mount.config->type == "localfs" && !mount.config->watch) {
+    config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
+  }
+  if (mount.config->watch) config.key_lister = std::dynamic_pointer_cast<KeyLister>(mount.backend);
+  config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
+  config.cached_walks = mount.config->cached_walks;
+  // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
+  const bool repeats_hit = mount.config->watch && !config.use.shared;
+  config.cached_grep =
+      mount.config->cached_grep.value_or(traits.recursive_listing || (is_database(traits) && repeats_hit));
+  config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
+  config.has_markers = mount.config->s3.directory_marker_mode != "none";
+  config.policy = policy_config(config_.cache);
+  for (const std::string& prefix : mount.config->bypass_prefixes) {
+    config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
+  }
+  config.slow_calls = slow_calls(path);
+  return config;
+}
+
+MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
+  const std::shared_ptr<ProcessCache> process = this->process();
+  const std::shared_ptr<CoherenceDomain> domain = ProcessCache::share_domain(process);
+  const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
+  CachedMountConfig config = plan.config;
+  config.enabled = config.enabled && process->caches() && !closed_;
+  // The constructor below calls it if the tree has no other mount in this ProcessCache.
+  config.use.make_coordinator = [&](CoordinatorOptions options) {
+    options.caches = process->caches();
+    options.on_change = [mode_log](const CoordinationStatus& status) { mode_log->write(status); };
+    return std::make_shared<Coordinator>(std::move(source), std::move(options));
+  };
+  MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config)};
+  CachedFileSystem& cache = *parts.file_system;
+  if (!config.enabled) return parts;
+  if (config.use.shared) {
+    cache.coordinator().set_unwatched("cache.shared is set");
+  } else if (plan.watches) {
+    parts.watch = process->watch_of(cache.identity().identity_hash, [&] {
+      return std::make_shared<TreeWatch>(
+          std::make_shared<CachedFileSystem>(plan.tree.backend, domain, CachedMountConfig()),
+          local_root_of(*plan.tree.backend)->path(), plan.tree.backend->traits().identity);
+    });
+  }
+  mode_log->start(/*is_quiet=*/!plan.tree.config.watch);
+  // Hot keys are the paths that the previous run read most often. Warming prefetches them.
+  if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
+  if (!on_) cache.set_enabled(false);
+  return parts;
+}
+
+MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
+  const uint64_t root_changes = root == nullptr ? 0 : root->changes();
+  if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
+  auto source = make_log_source(plan.tree, config_.cache, log_);
+  MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
+  parts.root_changes = root_changes;
+  if (root_changes > 0) {
+    parts.file_system->suspect(PathView());
+    root->follow();  // the directory may have been replaced again before it was watched
+  }
+  return parts;
+}
+
+Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, std::shared_ptr<FileSystem> backend,
+                                                     const Path& path, bool& cached,
+                                                     std::vector<std::string>& warnings) {
+  const MountPlan plan{
+      .backend = backend,
+      .tree = with_canonical_paths(mount.location.tree.backend ? mount.location.tree
+                                                               : MountedTree{*mount.config, mount.backend}),
+      .config = mount_config(mount, path),
+      .watches = local_root_of(*mount.backend) != nullptr && mount.config->watch};
+  if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());
+  auto source = make_log_source(plan.tree, config_.cache, log_);
+  if (!source) return std::unexpected(std::move(source.error()));
+  MountCache parts = open_mount(plan, *std::move(source));
+  cached = plan.config.enabled && process()->caches() && !closed_;
+  if (const CoordinationStatus status = parts.file_system->coordinator().status();
+      cached && !plan.config.use.shared && needs_warning(status)) {
+    warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", path.text(), status.reason));
+  }
+  LocalRoot* const root = local_root_of(*mount.backend);
+  auto wrapped = std::make_shared<CachedMount>(std::move(backend), root, std::move(parts),
+                                               [this, plan, root] { return reopen_mount(plan, root); });
+  const ForkSafeLock lock(mutex_);
+  mounts_.push_back({path, wrapped, cached});
+  return wrapped;
+}
+
+SlowCalls CacheLayer::slow_calls(const Path& mount) const {
+  SlowCalls slow;
+  slow.threshold_ns = config_.log.slow_operation_ms * 1'000'000;
+  slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
+                                          const Error* error) {
+    const Result<Path> absolute = Path::concat(mount, path);
+    log->write_rate_limited(
+        LogLevel::warn, fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
+                                    log_value(absolute ? absolute->view().text() : path.text()), took_ns / 1'000'000,
+                                    error ? kind_name(error->code) : "ok"));
+  };
+  return slow;
+}
+
+void CacheLayer::unwrap(const FileSystem* wrapped) {
+  const std::vector<Mount> before = mounts();  // keeps the mount alive until the lock is released
+  const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == wrapped; };
+  const auto found = std::ranges::find_if(before, is_it);
+  if (found == before.end()) return;
+  const std::shared_ptr<CachedFileSystem> cache = found->file_system->cache();
+  const ForkSafeLock lock(mutex_);
+  if (std::erase_if(mounts_, is_it) == 0) return;
+  unwrapped_counts_.resize(kCacheCounterCount);
+  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += cache->count(static_cast<CacheCounter>(i));
+}
+
+std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
+  const ForkSafeLock lock(mutex_);
+  return mounts_;
+}
+
+CacheReport CacheLayer::report() const {
+  CacheReport report;
+  report.configured = configured();
+  if (!report.configured) return report;
+  const std::shared_ptr<ProcessCache> process = this->process();
+  CoherenceDomain& domain = process->domain();
+  report.on = on_;
+  report.provider = process->provider().name();
+  report.outlives_process = process->provider().capabilities().outlives_process;
+  report.availability = closed_ ? "closed" : process->caches() ? "active" : "off";
+  report_mounts(*process, report);
+  const auto sum = [&](std::initializer_list<CacheCounter> counters) {
+    uint64_t total = 0;
+    for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
+    return total;
+  };
+  report.hits =
+      sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
+  report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
+  report.state = breaker_state_name(domain.provider().state());
+  report.provider_metrics = process->provider().metrics();
+  if (const NearTier* near = domain.near()) {
+    for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
+  }
+  report_provider_calls(domain, report);
+  return report;
+}
+
+void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const {
+  std::vector<Mount> mounts;
+  std::vector<uint64_t> totals;
+  {
+    const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
+    mounts = mounts_;
+    totals = unwrapped_counts_;
+  }
+  totals.resize(kCacheCounterCount);
+  for (const Mount& mount : mounts) {
+    const std::shared_ptr<CachedFileSystem> held = mount.file_system->cache();
+    CachedFileSystem& cache = *held;
+    CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
+    if (mount.uses_cache) {
+      own.coordination = cache.coordinator().status();
+      own.scan_warning = cache.scan_warning();
+      own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared;
+    }
+    report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});
+    report.latencies.push_back({"backend_list", own.path, cache.backend_listings()});
+    for (size_t i = 0; i < kCacheCounterCount; ++i) {
+      const auto counter = static_cast<CacheCounter>(i);
+      const uint64_t value = cache.count(counter);
+      totals[i] += value;
+      if (counter <= kLastMountCounter) own.counters.emplace_back(kCacheCounterNames[i], value);
+    }
+  }
+  for (size_t i = 0; i < kCacheCounterCount; ++i) {
+    const uint64_t shared = process.domain().counters().read(static_cast<CacheCounter>(i));
+    report.counters.emplace_back(kCacheCounterNames[i], totals[i] + shared);
+  }
+}
+
+void CacheLayer::set_on(bool on) {
+  on_ = on;
+  for (const Mount& mount : mounts()) {
+    if (mount.uses_cache) mount.file_system->cache()->set_enabled(on && !closed_ && process()->caches());
+  }
+}
+
+Result<void> CacheLayer::new_epoch(Deadline deadline) {
+  for (const Mount& mount : mounts()) (void)mount.file_system->cache();  // a child has to mount them first
+  return process()->domain().new_epoch(deadline);
+}
+
+void CacheLayer::suspect(PathView path) {
+  (void)for_each_mount(path, [](const Mount& mount, PathView relative) -> Result<void> {
+    if (mount.uses_cache) mount.file_system->cache()->suspect(relative);
+    return {};
+  });
+}
+
+Result<void> CacheLayer::for_each_mount(PathView path,
+                                        const std::function<Result<void>(const Mount&, PathView)>& visit) {
+  const std::vector<Mount> mounts = this->mounts();
+  const Mount* containing = nullptr;
+  for (const Mount& mount : mounts) {
+    if (!path.is_within(mount.path)) continue;
+    if (containing == nullptr || mount.path.view().depth() > containing->path.view().depth()) containing = &mount;
+  }
+  if (containing != nullptr) {
+    if (auto done = visit(*containing, path.relative_to(containing->path)); !done) return done;
+  }
+  for (const Mount& mount : mounts) {
+    if (&mount == containing || !mount.path.view().is_within(path)) continue;
+    if (auto done = visit(mount, PathView()); !done) return done;
+  }
+  return {};
+}
+
+Result<void> CacheLayer::invalidate(PathView path) {
+  return for_each_mount(path, [](const Mount& mount, PathView relative) {
+    return mount.file_system->cache()->invalidate(Context(), relative);
+  });
+}
+
+Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
+  VerifyReport report;
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
+    const size_t first_new = report.mismatched_paths.size();
+    auto verified = mount.file_system->cache()->verify(ctx, relative, report);
+    for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
+      const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
+      report.mismatched_paths[i] = mount.path.text() + below;
+    }
+    return verified;
+  });
+  if (!done) return std::unexpected(std::move(done.error()));
+  return report;
+}
+
+std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
+  std::vector<HotKey> all;
+  (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
+    for (HotKey& key : mount.file_system->cache()->hot_keys(relative, limit)) {
+      const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
+      if (!absolute) continue;
+      key.path = absolute->text();
+      all.push_back(std::move(key));
+    }
+    return {};
+  });
+  std::ranges::stable_sort(all, std::ranges::greater(), &HotKey::reads);
+  if (all.size() > limit) all.resize(limit);
+  return all;
+}
+
+Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
+  WarmReport report;
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
+    return mount.file_system->cache()->warm(ctx, relative, report);
+  });
+  if (!done) return std::unexpected(std::move(done.error()));
+  return report;
+}
+
+// A token consists of the paths of a mount and of a file within it, in hexadecimal and separated by a hyphen.
+Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
+  WarmReport report;
+  Result<void> found = fail_at(ErrorCode::not_found, path);
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
+    const std::string prefix = to_hex(mount.path.text()) + "-";
+    if (!report.next.empty() || (!token.empty() && !token.starts_with(prefix))) return {};
+    const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
+    if (!PathView::is_normal(after)) return {};
+    token = {};
+    auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, PathView::from_normal(after), pass, report);
+    if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
+    found = {};
+    if (!report.next.empty()) report.next = prefix + to_hex(report.next);
+    return warmed;
+  });
+  if (!done) return std::unexpected(std::move(done.error()));
+  if (!token.empty())
+    return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
+  if (!found) return std::unexpected(std::move(found.error()));
+  return report;
+}
+
+Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
+  return process()->domain().tiers().purge_account(account, deadline);
+}
+
+Result<std::vector<ProviderDisk>> CacheLayer::disks() const { return process()->provider().disks(); }
+
+Result<void> CacheLayer::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
+  return process()->provider().drain_disk(directory, grace_ms, deadline);
+}
+
+Result<void> CacheLayer::attach_disk(std::string_view directory, Deadline deadline) {
+  return process()->provider().attach_disk(directory, deadline);
+}
+
+Result<void> CacheLayer::check(Deadline deadline) { return process()->provider().health(deadline); }
+
+std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
+  return [weak = std::weak_ptr<ProcessCache>(process())](Deadline deadline) -> Result<void> {
+    const std::shared_ptr<ProcessCache> process = weak.lock();
+    if (process == nullptr || process->is_inherited()) return {};
+    Result<void> healthy = process->provider().health(deadline);
+    if (healthy) (void)process->domain().provider().is_available();
+    return healthy;
+  };
+}
+
+Result<std::string> CacheLayer::try_provider(Deadline deadline) {
+  CacheProvider& provider = process()->provider();
+  // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
+  std::string engine_info;
+  for (const ProviderMetric& metric : provider.metrics()) {
+    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
+  }
+  const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
+  const std::string value(4096, 'v');
+  if (auto put = provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline); !put) {
+    return std::unexpected(put.error());
+  }
+  const GetResult stored = provider.get(key, deadline);
+  if (!stored) return std::unexpected(stored.error());
+  if (!stored->has_value() || (*stored)->view() != value) {
+    return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
+  }
+  if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
+  return engine_info;
+}
+
+std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
+  return process()->provider().warnings(deadline);
+}
+
+Result<void> CacheLayer::close(Deadline deadline) {
+  if (closed_.exchange(true)) return {};
+  std::shared_ptr<ProcessCache> process;
+  {
+    const MutexLock lock(process_mutex_);
+    process = process_;
+  }
+  if (process == nullptr) return {};  // a child of fork() that has made no call
+  // Stop prefetching first, but leave three quarters of the time for the provider.
+  constexpr int64_t kPrefetchDivisor = 4;
+  const Deadline prefetch =
+      deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
+  for (const Mount& mount : mounts()) mount.file_system->stop_caching(prefetch);
+  RAGFS_PAUSE_POINT("close.prefetch_stopped");
+  return process->leave(deadline);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,98 @@
+#include "ragfs/runtime/caching/cached_mount.h"
+
+#include <utility>
+
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/runtime/caching/tree_watch.h"
+
+namespace ragfs {
+namespace {
+
+using WatchProgress = DirectoryWatcher::Progress;
+
+// An event normally takes microseconds, which is less than handing a non-blocking call to another thread.
+constexpr int64_t kTryCatchUpMs = 1;
+constexpr int64_t kCatchUpMs = 1'000;
+
+WatchProgress catch_up(const MountCache& parts, int64_t timeout_ms) {
+  return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(timeout_ms);
+}
+
+// A watcher stops when its own path leads to another directory. A nested mount or an alias has another path.
+bool proves_same_root(const MountCache& parts, WatchProgress progress, const LocalRoot& root) {
+  return progress == WatchProgress::current && parts.watch->directory() == root.path();
+}
+
+}  // namespace
+
+CachedMount::CachedMount(std::shared_ptr<FileSystem> backend, LocalRoot* root, MountCache parts,
+                         std::function<MountCache()> reopen)
+    : backend_(std::move(backend)),
+      root_(root),
+      reopen_(std::move(reopen)),
+      parts_(std::make_shared<const MountCache>(std::move(parts))),
+      fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+        is_inherited_ = true;
+        abandon(&mutex_);
+        std::construct_at(&parts_, std::make_shared<const MountCache>());
+      }) {}
+
+bool CachedMount::is_outdated(const MountCache& parts) const {
+  return parts.file_system == nullptr || (root_ != nullptr && root_->changes() != parts.root_changes);
+}
+
+void CachedMount::reopen_if_outdated() {
+  if (!is_outdated(*parts_.pin())) return;
+  const MutexLock lock(mutex_);
+  MountCache old = *parts_.pin();
+  if (!is_outdated(old)) return;
+  if (old.file_system != nullptr) {
+    old.file_system->set_enabled(false);  // its keys name the previous directory
+    old.watch = nullptr;                  // it has stopped, so the same directory must get a new one
+    parts_.replace(std::make_shared<const MountCache>(old));
+  }
+  parts_.replace(std::make_shared<const MountCache>(reopen_()));
+  is_inherited_.store(false, std::memory_order_release);
+}
+
+void CachedMount::prepare(bool reads_cache) {
+  if (root_ != nullptr) {
+    const Pin parts = parts_.pin();
+    const WatchProgress progress = reads_cache ? catch_up(*parts, kCatchUpMs) : WatchProgress::unwatched;
+    if (progress == WatchProgress::behind) parts->file_system->suspect(PathView());
+    if (!proves_same_root(*parts, progress, *root_)) root_->follow();
+  }
+  reopen_if_outdated();
+}
+
+bool CachedMount::try_catch_up(const MountCache& parts) const {
+  const WatchProgress progress = catch_up(parts, kTryCatchUpMs);
+  if (progress == WatchProgress::behind || !parts.file_system->enabled()) return false;
+  if (!proves_same_root(parts, progress, *root_)) {
+    // There is no hit on a network file system, where the lookup could block.
+    if (!parts.file_system->coordinator().is_current()) return false;
+    root_->follow();
+  }
+  return !is_outdated(parts);
+}
+
+std::shared_ptr<CachedFileSystem> CachedMount::cache() {
+  reopen_if_outdated();
+  return parts_.pin()->file_system;
+}
+
+void CachedMount::stop_caching(Deadline deadline) {
+  MountCache parts;  // the watch is destroyed after the lock is released
+  {
+    const MutexLock lock(mutex_);
+    parts = *parts_.pin();
+    if (parts.file_system == nullptr) return;
+    parts.file_system->set_enabled(false);
+    if (parts.watch != nullptr) {
+      parts_.replace(std::make_shared<const MountCache>(MountCache{parts.file_system, nullptr, parts.root_changes}));
+    }
+  }
+  (void)parts.file_system->stop_prefetch(deadline);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,280 @@
+#include "ragfs/runtime/caching/process_cache.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <map>
+#include <utility>
+
+#include "ragfs/cache/state_dir.h"
+#include "ragfs/config/field_text.h"
+#include "ragfs/config/fields.h"
+#include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/runtime/setup/factories.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kStartTimeoutMs = 2'000;
+constexpr int64_t kRegistryTimeoutMs = 60'000;  // for another client of this process to open or close
+
+// The caches that are open in this process, by registry_key().
+struct Registry {
+  enum class State : uint8_t { opening, open, closing };
+  struct Slot {
+    State state = State::opening;
+    std::weak_ptr<ProcessCache> cache;
+    size_t clients = 0;
+  };
+  const pid_t process = ::getpid();
+  Mutex mutex;
+  CondVar changed;
+  std::map<std::string, Slot> slots RAGFS_GUARDED_BY(mutex);
+};
+
+// Returns the registry of this process. A child of fork() creates a new one and leaks the parent's, whose mutex may be
+// locked.
+Registry& process_registry() {
+  static std::atomic<Registry*> current{nullptr};
+  Registry* seen = current.load();
+  while (seen == nullptr || seen->process != ::getpid()) {
+    auto fresh = std::make_unique<Registry>();
+    if (current.compare_exchange_strong(seen, fresh.get())) return *fresh.release();
+  }
+  return *seen;
+}
+
+bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
+
+CoherenceConfig coherence_config(const CacheConfig& cache) {
+  CoherenceConfig out;
+  out.batch_width = 16;  // matches the parallel requests of one s3fs call
+  out.name_space = cache.name_space;
+  // Without a cache, invalidation cannot fail.
+  const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
+  out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
+  out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
+  out.verify_inherited = cache.inherited == "verify";
+  out.verify_dram = cache.verify_dram == "off"      ? VerifyDram::off
+                    : cache.verify_dram == "always" ? VerifyDram::always
+                                                    : VerifyDram::sample;
+  out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
+  out.prefetch.remote_abstracts_only = !cache.prefetch.enabled.has_value();
+  out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
+  out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
+  out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);
+  out.prefetch.cooldown_ms = cache.prefetch.cooldown_ms;
+  out.prefetch.busy_reads_per_second = static_cast<uint64_t>(cache.prefetch.busy_reads_per_second);
+  out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;
+  out.hot_keys = cache.hot_keys;
+  out.warm_on_start = cache.warm_on_start && cache.hot_keys && wants_cache(cache);
+  out.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
+  out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
+  return out;
+}
+
+// Returns the settings of the provider, the domain and the logs as text. The others apply to each mount separately.
+std::string registry_key(const Config& config) {
+  const CacheConfig& cache = config.cache;
+  const std::string prefix = "storage.agfs.cache.";
+  std::string text = fmt::format("{} {}\n", wants_cache(cache), fmt::ptr(cache.custom_provider.get()));
+  visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
+    if (!path.starts_with(prefix)) return;
+    const std::string key = path.substr(prefix.size());
+    const bool domain = key == "namespace" || key == "provider" || key == "failure_mode" ||
+                        key == "default_ttl_seconds" || key == "near_cache_bytes" || key == "state_dir" ||
+                        key == "shared" || key == "inherited" || key == "verify_dram" || key == "hot_keys" ||
+                        key == "warm_on_start" || key == "operation_timeout_ms" || key == "sdk_concurrency";
+    if (domain || key.starts_with("prefetch.") || key.starts_with("coordination.") ||
+        key.starts_with(cache.provider + ".")) {
+      text += fmt::format("{}={}\n", key, field_value_text(field, owner));
+    }
+  });
+  return text;
+}
+
+// Creates the state directory and returns its path, or "" if none is needed or the default one is not usable.
+// Errors: config if a configured one is not usable.
+Result<std::string> make_state_dir(const Config& config) {
+  const CacheConfig& cache = config.cache;
+  const bool has_disks = !cache.embedded.disk.directories.empty() || !cache.mooncake.ssd_dir.empty();
+  // Without mounts, the program adds them later.
+  const bool has_hot_keys =
+      cache.hot_keys && (config.mounts.empty() || std::ranges::any_of(config.mounts, &MountConfig::is_persistent));
+  if (cache.state_dir.empty() && !has_disks && !has_hot_keys) return "";
+  const StateDir directory(cache.state_dir.empty() ? StateDir::default_path(encode_key_part(cache.name_space))
+                                                   : cache.state_dir);
+  std::vector<std::string> served;
+  for (const MountConfig& mount : config.mounts) {
+    if (mount.type == "localfs") served.push_back(mount.local_dir);
+  }
+  Result<void> usable = directory.check_outside(served);
+  if (usable) usable = directory.make();
+  if (usable) return directory.path();
+  if (cache.state_dir.empty()) return "";
+  return fail(ErrorCode::config,
+              fmt::format("{}: {}", config.place("storage.agfs.cache.state_dir"), usable.error().message));
+}
+
+}  // namespace
+
+Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, std::shared_ptr<Log> log,
+                                                         std::vector<std::string>& warnings) {
+  Registry& registry = process_registry();
+  const std::string key = registry_key(config);
+  const Deadline deadline = Deadline::in_ms(kRegistryTimeoutMs);
+  {
+    MutexLock lock(registry.mutex);
+    for (auto found = registry.slots.find(key); found != registry.slots.end(); found = registry.slots.find(key)) {
+      if (found->second.state == Registry::State::open) {
+        std::shared_ptr<ProcessCache> existing = found->second.cache.lock();
+        if (existing == nullptr) break;  // its last client was destroyed without leave()
+        ++found->second.clients;
+        return existing;
+      }
+      if (!registry.changed.wait_until(registry.mutex, deadline)) {
+        return fail(ErrorCode::unavailable,
+                    fmt::format("timed out waiting for another client in this process to open or close namespace {}",
+                                config.cache.name_space));
+      }
+    }
+    registry.slots[key] = {Registry::State::opening, {}, 1};
+  }
+  auto cache = std::make_shared<ProcessCache>(Private());
+  cache->registry_key_ = key;
+  cache->log_ = std::move(log);
+  const Result<void> opened = cache->open(config, warnings);
+  MutexLock lock(registry.mutex);
+  registry.changed.notify_all();
+  if (!opened) {
+    registry.slots.erase(key);
+    return std::unexpected(opened.error());
+  }
+  registry.slots[key] = {Registry::State::open, cache, 1};
+  return cache;
+}
+
+Result<void> ProcessCache::start_provider(const Config& config, std::vector<std::string>& warnings) {
+  const std::string place = config.place("storage.agfs.cache.provider");
+  CacheConfig cache = config.cache;
+  cache.state_dir = state_dir_;  // a provider with disks records their mount points there (mount_check.h)
+  auto provider = ragfs::open_provider(cache, log_);
+  if (!provider) {
+    const Error& error = provider.error();
+    // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.
+    const bool may_bypass = error.code != ErrorCode::config && cache.failure_mode == "bypass";
+    if (!may_bypass) return fail(error.code, fmt::format("{}: {}", place, error.message), error.sys_errno);
+    warnings.push_back(fmt::format("{}: {}; continuing without the cache", place, error.text()));
+    provider_ = std::make_shared<DisabledProvider>(fmt::format("{} at start: {}", cache.provider, error.text()));
+    caches_ = false;
+    return {};
+  }
+  provider_ = std::move(*provider);
+  // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
+  const Result<void> healthy = provider_->health(Deadline::in_ms(kStartTimeoutMs));
+  if (healthy) return {};
+  if (cache.failure_mode == "strict") {
+    return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);
+  }
+  warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place,
+                                 healthy.error().text()));
+  return {};
+}
+
+Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
+  CoherenceConfig coherence = coherence_config(config.cache);
+  if (auto valid = coherence.validate(); !valid) return valid;
+  caches_ = wants_cache(config.cache);
+  provider_ = std::make_shared<DisabledProvider>();
+  if (caches_) {
+    Result<std::string> directory = make_state_dir(config);
+    if (!directory) return std::unexpected(std::move(directory.error()));
+    state_dir_ = *std::move(directory);
+    if (auto started = start_provider(config, warnings); !started) return started;
+  }
+  Result<std::shared_ptr<CacheProvider>> near;
+  if (caches_) near = open_near_memory(config.cache, *provider_);
+  if (!near) return std::unexpected(near.error());
+  if (caches_ && coherence.hot_keys) {
+    std::vector<HotKeysOfBackend> saved = HotKeysFile(StateDir(state_dir_)).read();
+    const MutexLock lock(mutex_);
+    saved_hot_keys_ = std::move(saved);
+  }
+  domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), *std::move(near));
+  if (!caches_) domain_->writer().stop();  // otherwise every delete would fail, and close() would wait for its retries
+  return {};
+}
+
+Result<void> ProcessCache::leave(Deadline deadline) {
+  Registry& registry = process_registry();
+  {
+    MutexLock lock(registry.mutex);
+    Registry::Slot& slot = registry.slots[registry_key_];
+    if (--slot.clients > 0) return {};
+    slot.state = Registry::State::closing;
+  }
+  Result<void> closed = close(deadline);
+  MutexLock lock(registry.mutex);
+  registry.slots.erase(registry_key_);
+  registry.changed.notify_all();
+  return closed;
+}
+
+std::shared_ptr<TreeWatch> ProcessCache::watch_of(uint64_t identity_hash,
+                                                  const std::function<std::shared_ptr<TreeWatch>()>& create) {
+  {
+    const MutexLock lock(mutex_);
+    std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
+    if (std::shared_ptr<TreeWatch> existing = watches_[identity_hash].lock()) return existing;
+  }
+  std::shared_ptr<TreeWatch> created = create();  // concurrent mounts may each create one, which is harmless
+  const MutexLock lock(mutex_);
+  watches_[identity_hash] = created;
+  return created;
+}
+
+// Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
+// kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
+bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
+  HotKeysOfBackend saved;
+  {
+    const MutexLock lock(mutex_);
+    const auto found = std::ranges::find(saved_hot_keys_, backend.identity_hash, &HotKeysOfBackend::identity_hash);
+    if (found == saved_hot_keys_.end()) return false;
+    saved = std::move(*found);
+    saved_hot_keys_.erase(found);
+  }
+  constexpr uint64_t kMaxReads = 1 << 18;
+  uint64_t total_reads = 0;
+  for (const HotKey& key : saved.keys) total_reads += key.reads;
+  const uint64_t divisor = 2 + total_reads / kMaxReads;
+  for (const HotKey& key : saved.keys) {
+    backend.hot.record(PathView::from_normal(key.path), key.kind, std::max<uint64_t>(key.reads / divisor, 1));
+  }
+  return !saved.keys.empty();
+}
+
+// Best effort: a failure only affects the warm-up of the next run.
+void ProcessCache::save_hot_keys() const {
+  if (state_dir_.empty() || !domain_->config().hot_keys) return;
+  std::vector<HotKeysOfBackend> all;
+  for (const auto& backend : domain_->backends().all()) {
+    std::vector<HotKey> keys = backend->hot.top(PathView(), HotKeysFile::kMaxKeys);
+    if (!keys.empty()) all.push_back({backend->identity_hash, std::move(keys)});
+  }
+  if (!all.empty()) (void)HotKeysFile(StateDir(state_dir_)).write(all);
+}
+
+Result<void> ProcessCache::close(Deadline deadline) {
+  if (caches_) save_hot_keys();
+  // Draining gets 4/5 of the time, so that some remains for closing the provider. An entry whose delete is still
+  // pending afterwards only takes space.
+  const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
+  if (domain_->gate().wait_until_empty(drain)) (void)domain_->invalidation_worker().drain(drain);
+  domain_->writer().stop();
+  return provider_->close(deadline);
+}
+
+}  // namespace ragfs

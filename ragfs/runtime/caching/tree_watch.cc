@@ -1,0 +1,56 @@
+#include "ragfs/runtime/caching/tree_watch.h"
+
+#include <optional>
+#include <utility>
+
+#include "ragfs/backends/local/local_identity.h"
+
+namespace ragfs {
+namespace {
+
+// The backend keeps its directory open, so the device and the inode identify it.
+WatchOptions watch_only(const std::string& identity) {
+  return {.is_root = [expected = identity_without_birth_time(identity)](int fd) {
+    const Result<std::string> found = local_identity(PosixFiles::system(), fd, "");
+    return found && identity_without_birth_time(*found) == expected;
+  }};
+}
+
+std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, PathView path) {
+  while (!path.is_root()) {
+    path = path.parent();
+    const CachePath at(tree, path);
+    if (at.check_own(ObjectKind::subtree, at.view().now()) == Freshness::open_intent) return Path(path);
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+TreeWatch::TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity)
+    : root_(std::move(root)),
+      directory_(directory),
+      watcher_(directory, handlers(), watch_only(identity)),
+      fork_guard_([this] { watcher_.abandon_in_child(); }) {
+  root_->suspect(PathView());  // files may have changed before the first watch was added
+}
+
+WatchHandlers TreeWatch::handlers() {
+  using enum WatchHandlers::Change;
+  return {.on_change =
+              [this](PathView path, WatchHandlers::Change change) {
+                if (change != directory_attributes) {
+                  return root_->on_outside_change(path, change == directory, change == renamed_into_place);
+                }
+                root_->suspect(path);  // unlike a move, this leaves the nested mounts below it cached
+                return true;
+              },
+          .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },
+          .busy_directory = [this](PathView path) { return enclosing_subtree_with_intent(root_->identity(), path); },
+          .log_position = [this]() -> uint64_t {
+            const Coordinator& log = root_->coordinator();
+            return log.is_current() ? log.view().now().position : 0;
+          }};
+}
+
+}  // namespace ragfs

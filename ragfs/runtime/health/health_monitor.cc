@@ -1,0 +1,343 @@
+#include "ragfs/runtime/health/health_monitor.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <exception>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <set>
+#include <system_error>
+#include <utility>
+
+#include "ragfs/fs/stats_file_system.h"
+#include "ragfs/runtime/health/health_probe.h"
+#include "ragfs/runtime/health/health_rules.h"
+#include "ragfs/runtime/instance.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kHealthTickMs = 500;
+constexpr int64_t kProbeIntervalMs = 2'000;
+constexpr int64_t kLongProbeIntervalMs = 10'000;  // where requests cost money, or an idle client would send none
+constexpr int64_t kBackendProbeTimeoutMs = 5'000;
+constexpr int64_t kProviderProbeTimeoutMs = 2'000;
+constexpr int64_t kFullWindowMs = 30'000;  // a provider counts as full for this long after it has rejected a put
+// A mount is degraded after this many failed writes in a row, until one succeeds or none has failed for this long.
+constexpr uint64_t kMinFailedWrites = 3;
+constexpr int64_t kFailedWritesWindowMs = 30'000;
+constexpr size_t kMaxKnownStates = 4096;
+// The names of the two targets that are not mounts.
+constexpr std::string_view kProviderTarget = "provider";
+constexpr std::string_view kLockServerTarget = "pathlock";
+
+int64_t unix_time_ms() { return Clock::system().wall_ns() / 1'000'000; }
+
+uint64_t counter_of(const CacheReport& cache, std::string_view name) {
+  const auto found =
+      std::ranges::find(cache.counters, name, [](const auto& counter) -> auto& { return counter.first; });
+  return found == cache.counters.end() ? 0 : found->second;
+}
+
+// Returns the number of calls on a mount whose error may come from an outage.
+uint64_t failed_calls(const Instance& instance, const std::string& path) {
+  const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(path));
+  if (!mount) return 0;
+  const OperationStats& stats = static_cast<const StatsFileSystem&>(*mount->file_system).stats();
+  uint64_t total = 0;
+  for (const ErrorCode code :
+       {ErrorCode::io, ErrorCode::network, ErrorCode::timeout, ErrorCode::would_block, ErrorCode::unavailable,
+        ErrorCode::permission_denied, ErrorCode::config, ErrorCode::plugin, ErrorCode::internal}) {
+    total += stats.errors(code);
+  }
+  return total;
+}
+
+// A probe writes nothing, so only the clients' calls reveal storage that is full or rejects writes. Returns an error if
+// they do, and the last of them failed after the monotonic time `since_ns`.
+std::optional<Error> write_failure(const Instance& instance, const std::string& path, int64_t since_ns) {
+  const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(path));
+  if (!mount) return std::nullopt;
+  const auto& failed = static_cast<const StatsFileSystem&>(*mount->file_system).failed_writes();
+  const uint64_t count = failed.count;
+  since_ns = std::max(since_ns, Clock::system().monotonic_ns() - kFailedWritesWindowMs * kNsPerMs);
+  if (count < kMinFailedWrites || failed.last_ns <= since_ns) return std::nullopt;
+  return Error{ErrorCode::read_only,
+               fmt::format("{} in a row; the last error was: {}", count, kind_label(failed.last_code))};
+}
+
+// Writes the lines of the monitor's thread.
+class StateLog {
+ public:
+  explicit StateLog(const Instance& instance) : instance_(instance) {
+    const CacheReport cache = instance.cache_report();  // other clients of the process may have used the cache
+    breaker_openings_ = counter_of(cache, "breaker_opened");
+  }
+
+  // `changes` are the components whose state differs from the previous call.
+  void write(const std::vector<ComponentHealth>& changes, const HealthReport& report, const CacheReport& cache) {
+    for (const ComponentHealth& component : changes) {
+      // A cache that is off from the start has been reported by a warning, and stays off.
+      const bool is_off = component.kind == ComponentKind::provider && component.name != kLockServerTarget &&
+                          cache.availability == "off";
+      if (component.kind != ComponentKind::disk && !is_off) write_change(component);
+    }
+    const auto provider = std::ranges::find(report.components, ComponentKind::provider, &ComponentHealth::kind);
+    if (cache.configured && provider != report.components.end()) write_brief_changes(*provider, cache);
+  }
+
+ private:
+  // The breaker can open and close between two ticks. Its counter reveals that.
+  void write_brief_changes(const ComponentHealth& provider, const CacheReport& cache) {
+    const bool was_down = std::exchange(is_down_, provider.state == HealthState::down);
+    const uint64_t openings = counter_of(cache, "breaker_opened");
+    if (std::exchange(breaker_openings_, openings) < openings && !was_down && !is_down_) {
+      CacheReport while_open = cache;
+      while_open.state = "open";
+      write_change(provider_health(instance_.config().cache, while_open, std::nullopt));
+      write_change(provider);
+    }
+  }
+
+  // A recovery is a warning too, so that it appears in every log that shows the degraded state.
+  void write_change(const ComponentHealth& component) {
+    std::string line = fmt::format("action=state_change kind={} name={} state={}", name_of(component.kind),
+                                   component.name, name_of(component.state));
+    if (component.state != HealthState::ok) {
+      line += fmt::format(" reason={} hint={}", dump(Json(component.cause())), dump(Json(component.hint)));
+    }
+    instance_.log()->write(component.state == HealthState::down ? LogLevel::error : LogLevel::warn, line);
+  }
+
+  const Instance& instance_;
+  bool is_down_ = false;
+  uint64_t breaker_openings_ = 0;
+};
+
+}  // namespace
+
+// A component that is probed.
+struct HealthMonitor::Target {
+  Target(std::string_view target_name, HealthCheck check, int64_t timeout_ms)
+      : name(target_name), probe(std::move(check), timeout_ms) {}
+
+  // Returns the time from the last probe, whose error is `failure`, to the next; nullopt if none is needed.
+  // `is_suspect`: calls have failed since the last probe.
+  std::optional<int64_t> interval_ms(Polling polling, bool is_suspect, const std::optional<Error>& failure) const {
+    // Without delay, so that an outage is not first logged as one of its effects, such as a bypassed cache.
+    if (name == kProviderTarget && is_suspect && !failure) return 0;
+    const bool is_denied = failure && failure->code == ErrorCode::permission_denied;  // unlikely to end soon
+    if (is_suspect || (failure && !is_denied) || storage == Storage::directory) return kProbeIntervalMs;
+    if (polling == Polling::periodic) return storage == Storage::s3 ? kLongProbeIntervalMs : kProbeIntervalMs;
+    // The failed calls to the lock server are not counted, so they cannot start a probe.
+    if (is_denied || name == kLockServerTarget) return kLongProbeIntervalMs;
+    return std::nullopt;
+  }
+
+  // Returns an error if Redis has recently rejected a put for lack of memory. A probe cannot show that: a full server
+  // answers PING, and may even accept a small value. Requires the monitor's mutex.
+  std::optional<Error> recent_rejection(const CacheReport& cache) {
+    if (cache.provider != "redis") return std::nullopt;
+    const int64_t now_ms = Clock::system().monotonic_ns() / 1'000'000;
+    for (const auto& [kind, count] : cache.provider_errors) {
+      if (kind != kind_name(ErrorCode::full) || count <= rejections_seen) continue;
+      rejections_seen = count;
+      full_until_ms = now_ms + kFullWindowMs;
+    }
+    if (now_ms >= full_until_ms) return std::nullopt;
+    return Error{ErrorCode::full, fmt::format("Redis replied OOM in the last {} s", kFullWindowMs / 1'000)};
+  }
+
+  const std::string name;  // a mount path, kProviderTarget or kLockServerTarget
+  uint64_t mount_id = 0;   // MountStatus::id; 0 = not a mount
+  Storage storage = Storage::redis;
+  HealthProbe probe;
+  uint64_t failures_seen = 0;  // failed calls at the start of the last probe; used only by the monitor's thread
+  uint64_t rejections_seen = 0;
+  int64_t full_until_ms = 0;  // monotonic time
+  int64_t outage_ns = 0;  // monotonic time at which `probe` was last seen failing; used only by the monitor's thread
+  std::optional<Error> failing_writes;  // since then; requires the monitor's mutex
+};
+
+HealthMonitor::HealthMonitor(const Instance& instance)
+    : instance_(instance),
+      created_ms_(unix_time_ms()),
+      fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS { abandon(&thread_); }) {}
+
+HealthMonitor::~HealthMonitor() { stop(); }
+
+void HealthMonitor::start(Polling polling) {
+  const ForkSafeLock lock(mutex_);
+  if (thread_.joinable() || stopped_.is_set()) return;
+  try {
+    thread_ = Thread([this, polling] { run(polling); });
+  } catch (const std::system_error&) {
+    // The process is at its limit of threads. Files can be served without the monitor.
+  }
+}
+
+void HealthMonitor::stop() {
+  stopped_.set();
+  Thread thread;
+  Targets targets;  // destroyed without the lock, because a probe waits for its check
+  {
+    const ForkSafeLock lock(mutex_);
+    thread = std::move(thread_);
+  }
+  if (thread.joinable()) thread.join();
+  const ForkSafeLock lock(mutex_);
+  targets.swap(targets_);
+}
+
+HealthMonitor::Targets HealthMonitor::update_targets() {
+  Targets previous;
+  {
+    const ForkSafeLock lock(mutex_);
+    previous = targets_;
+  }
+  // Targets are created and destroyed without the lock, because each has a ForkGuard.
+  Targets current;
+  const auto keep = [&](std::string_view name, uint64_t mount_id) {
+    const auto found = std::ranges::find_if(
+        previous, [&](const auto& target) { return target->name == name && target->mount_id == mount_id; });
+    if (found != previous.end()) current.push_back(*found);
+    return found != previous.end();
+  };
+  for (const MountStatus& mount : instance_.mounts()) {
+    if (mount.storage == Storage::memory || keep(mount.path, mount.id)) continue;
+    current.push_back(std::make_shared<Target>(mount.path, backend_check(mount.backend), kBackendProbeTimeoutMs));
+    current.back()->mount_id = mount.id;
+    current.back()->storage = mount.storage;
+  }
+  if (instance_.is_caching() && !keep(kProviderTarget, 0)) {
+    current.push_back(
+        std::make_shared<Target>(kProviderTarget, instance_.cache()->health_check(), kProviderProbeTimeoutMs));
+  }
+  if (instance_.lock_server() != nullptr && !keep(kLockServerTarget, 0)) {
+    current.push_back(
+        std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()), kProviderProbeTimeoutMs));
+  }
+  const ForkSafeLock lock(mutex_);
+  if (targets_ == previous) targets_ = current;  // otherwise another thread has just updated them
+  return targets_;
+}
+
+HealthReport HealthMonitor::report() const { return report(instance_.cache_report()); }
+
+HealthReport HealthMonitor::report(const CacheReport& cache) const {
+  const std::vector<MountStatus> mounts = instance_.mounts();
+  const bool has_provider = cache.configured && instance_.is_caching();
+  const std::vector<ProviderDisk> disks = instance_.disks().value_or(std::vector<ProviderDisk>());
+  HealthReport report;
+  const ForkSafeLock lock(mutex_);
+  const Targets targets = targets_;  // a copy: the thread-safety analysis does not follow the lock into a lambda
+  const auto failure_of = [&](std::string_view name, uint64_t mount_id) -> std::optional<Error> {
+    for (const auto& target : targets) {
+      if (target->name != name || target->mount_id != mount_id) continue;
+      const std::optional<Error> rejection =
+          name == kProviderTarget ? target->recent_rejection(cache) : target->failing_writes;
+      const std::optional<Error> failure = target->probe.latest().error;
+      return failure ? failure : rejection;
+    }
+    return std::nullopt;
+  };
+  const CacheConfig& config = instance_.config().cache;
+  const ComponentHealth provider =
+      has_provider ? provider_health(config, cache, failure_of(kProviderTarget, 0)) : ComponentHealth();
+  const bool is_blocked = provider.state == HealthState::down && config.failure_mode == "strict" && cache.on;
+  for (const MountStatus& mount : mounts) {
+    report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id), is_blocked));
+  }
+  if (has_provider) report.components.push_back(provider);
+  if (instance_.lock_server() != nullptr) {
+    report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0)));
+  }
+  for (const ProviderDisk& disk : disks) {
+    if (has_provider) report.components.push_back(disk_health(disk));
+  }
+  for (ComponentHealth& component : report.components) {
+    const auto found = known_.find(component.subject());
+    const KnownState known = found == known_.end() ? KnownState{.since_ms = created_ms_} : found->second;
+    component.since_ms = known.state == component.state ? known.since_ms : unix_time_ms();
+  }
+  int64_t finished_ns = 0;
+  for (const auto& target : targets) finished_ns = std::max(finished_ns, target->probe.latest().finished_ns);
+  if (finished_ns != 0) report.age_ms = (Clock::system().monotonic_ns() - finished_ns) / 1'000'000;
+  return report;
+}
+
+HealthReport HealthMonitor::check_now(Deadline deadline) {
+  const Targets targets = update_targets();
+  for (const auto& target : targets) target->probe.start();
+  for (const auto& target : targets) target->probe.wait(deadline);
+  return report();
+}
+
+void HealthMonitor::run(Polling polling) {
+  StateLog state_log(instance_);
+  // The last iteration, after stop(), logs the changes since the previous tick. A short-lived process would lose them.
+  for (bool is_last = false; !is_last;) {
+    is_last = stopped_.wait_until(Deadline::in_ms(kHealthTickMs));
+    try {
+      if (!is_last) start_due_probes(polling);
+      const CacheReport cache = instance_.cache_report();
+      const HealthReport current = report(cache);
+      state_log.write(record_changes(current), current, cache);
+    } catch (const std::exception&) {
+      // Out of memory. The next tick tries again.
+    }
+  }
+}
+
+void HealthMonitor::start_due_probes(Polling polling) {
+  const CacheReport cache = instance_.cache_report();
+  const bool is_cache_failing = cache.state == "open";
+  Targets started;
+  for (const auto& target : update_targets()) {
+    const bool is_provider = target->name == kProviderTarget;
+    uint64_t failures = 0;
+    if (is_provider) failures = counter_of(cache, "error");
+    if (target->mount_id != 0) failures = failed_calls(instance_, target->name);
+    const bool is_suspect = failures != target->failures_seen || (is_provider && is_cache_failing);
+    const HealthProbe::Outcome latest = target->probe.latest();
+    if (target->mount_id != 0) {
+      if (latest.error) target->outage_ns = Clock::system().monotonic_ns();
+      std::optional<Error> failing_writes = write_failure(instance_, target->name, target->outage_ns);
+      const ForkSafeLock lock(mutex_);
+      target->failing_writes = std::move(failing_writes);
+    }
+    const std::optional<int64_t> interval_ms = target->interval_ms(polling, is_suspect, latest.error);
+    const int64_t age_ms = (Clock::system().monotonic_ns() - latest.finished_ns) / 1'000'000;
+    if (!interval_ms || (latest.finished_ns != 0 && age_ms < *interval_ms)) continue;
+    target->failures_seen = failures;
+    target->probe.start();
+    started.push_back(target);
+  }
+  // Most probes finish at once. Waiting for them lets this tick log a change together with its cause.
+  const Deadline deadline = Deadline::in_ms(kHealthTickMs / 5);
+  for (const auto& target : started) target->probe.wait(deadline);
+}
+
+std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& report) {
+  std::vector<ComponentHealth> changes;
+  std::set<std::string> present;
+  const ForkSafeLock lock(mutex_);
+  for (const ComponentHealth& component : report.components) {
+    KnownState& known = known_[*present.insert(component.subject()).first];
+    // CacheLayer logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
+    // reason, so that it is logged here only between an outage and its recovery.
+    std::string reason = component.reason == kRevalidatingReason ? known.reason : component.reason;
+    const bool has_changed = known.state != component.state || known.reason != reason;
+    if (has_changed && !(known.reason.empty() && reason.empty())) changes.push_back(component);
+    known = {component.state, std::move(reason), component.since_ms};
+  }
+  // A failed mount is remembered after its unmount, so that mounting it again is logged as its recovery.
+  const bool is_full = known_.size() > kMaxKnownStates;
+  std::erase_if(known_, [&](const auto& entry) {
+    return !present.contains(entry.first) && (is_full || entry.second.state == HealthState::ok);
+  });
+  return changes;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,104 @@
+#include "ragfs/runtime/health/health_report.h"
+
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <nlohmann/json.hpp>
+
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
+
+namespace ragfs {
+namespace {
+
+constexpr std::array<std::string_view, 3> kComponentKindNames = {"mount", "provider", "disk"};
+constexpr std::array<std::string_view, 3> kHealthStateNames = {"ok", "degraded", "down"};
+
+std::string utc_time_text(int64_t unix_ms) {
+  const DeferFork defer_fork;  // gmtime_r() takes a global lock
+  return fmt::format("{:%Y-%m-%dT%H:%M:%S}Z", fmt::gmtime(static_cast<std::time_t>(unix_ms / 1000)));
+}
+
+}  // namespace
+
+std::string_view name_of(ComponentKind kind) { return kComponentKindNames[static_cast<size_t>(kind)]; }
+
+std::string_view name_of(HealthState state) { return kHealthStateNames[static_cast<size_t>(state)]; }
+
+std::string ComponentHealth::subject() const {
+  return fmt::format("{}{} {}", kind == ComponentKind::mount ? "" : "cache ", name_of(kind), name);
+}
+
+std::string ComponentHealth::cause() const { return detail.empty() ? reason : reason + ": " + detail; }
+
+bool ComponentHealth::is_problem() const {
+  return state == HealthState::down || (state == HealthState::degraded && kind != ComponentKind::disk);
+}
+
+std::vector<std::string> HealthReport::problems() const {
+  std::vector<std::string> lines;
+  for (const ComponentHealth& component : components) {
+    if (component.is_problem()) lines.push_back(component.subject() + ": " + component.cause());
+  }
+  return lines;
+}
+
+bool HealthReport::is_healthy() const { return std::ranges::none_of(components, &ComponentHealth::is_problem); }
+
+bool HealthReport::can_serve() const {
+  return std::ranges::any_of(components, [](const ComponentHealth& component) {
+    return component.kind == ComponentKind::mount && component.state != HealthState::down &&
+           component.type != "serverinfofs";
+  });
+}
+
+Json components_json(const HealthReport& report) {
+  Json list = Json::array();
+  for (const ComponentHealth& component : report.components) {
+    list.push_back({{"kind", name_of(component.kind)},
+                    {"name", component.name},
+                    {"type", component.type},
+                    {"state", name_of(component.state)},
+                    {"reason", component.cause()},
+                    {"hint", component.hint},
+                    {"since", utc_time_text(component.since_ms)}});
+    if (!component.coordination.empty()) list.back()["coordination"] = component.coordination;
+  }
+  return list;
+}
+
+HealthReport parse_components(const Json& components) {
+  HealthReport report;
+  for (const Json& element : components) {
+    const auto text = [&](const char* key) {
+      const auto found = element.find(key);
+      return found != element.end() && found->is_string() ? found->get<std::string>() : std::string();
+    };
+    const auto* const kind = std::ranges::find(kComponentKindNames, text("kind"));
+    const auto* const state = std::ranges::find(kHealthStateNames, text("state"));
+    if (kind == kComponentKindNames.end() || state == kHealthStateNames.end()) continue;
+    report.components.push_back({.kind = static_cast<ComponentKind>(kind - kComponentKindNames.begin()),
+                                 .name = text("name"),
+                                 .type = text("type"),
+                                 .state = static_cast<HealthState>(state - kHealthStateNames.begin()),
+                                 .reason = text("reason"),
+                                 .hint = text("hint"),
+                                 .coordination = text("coordination")});
+  }
+  return report;
+}
+
+void add_health_metrics(MetricsPage& page, const HealthReport& report) {
+  for (const ComponentHealth& component : report.components) {
+    const double up = component.state == HealthState::down ? 0 : 1;
+    if (component.kind == ComponentKind::mount) {
+      page.add("ragfs_mount_up", up, {{"mount", component.name}});
+    } else if (component.kind == ComponentKind::provider) {
+      page.add("ragfs_cache_provider_up", up, {{"provider", component.name}});
+    }
+  }
+}
+
+}  // namespace ragfs

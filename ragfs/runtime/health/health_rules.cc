@@ -1,0 +1,141 @@
+#include "ragfs/runtime/health/health_rules.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <utility>
+
+namespace ragfs {
+namespace {
+
+// Returns a function that completes `component` with a state other than `ok`.
+auto state_setter(ComponentHealth& component) {
+  return [&component](HealthState state, std::string reason, std::string detail, std::string hint) {
+    component.state = state;
+    component.reason = std::move(reason);
+    component.detail = std::move(detail);
+    component.hint = std::move(hint);
+    return component;
+  };
+}
+
+std::string open_breaker_detail(const CacheReport& cache) {
+  std::string text = "the circuit breaker opened; failed calls since the start:";
+  for (const auto& [kind, count] : cache.provider_errors) text += fmt::format(" {}={}", kind, count);
+  return text;
+}
+
+}  // namespace
+
+ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
+                             bool is_blocked) {
+  using enum HealthState;
+  ComponentHealth health{.kind = ComponentKind::mount, .name = mount.path, .type = mount.type};
+  const auto as = state_setter(health);
+  const auto cached = std::ranges::find(cache.mounts, mount.path, &CacheMountReport::path);
+  const bool is_cached = cached != cache.mounts.end() && cached->coordination;
+  if (is_cached) health.coordination = mode_name(cached->coordination->mode);
+  if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
+  if (failure && failure->code == ErrorCode::read_only && !(is_blocked && mount.cached)) {
+    return as(degraded, std::string(kFailingWritesReason), failure->message,
+              "check the storage's free space and permissions, and look for a stopped process that holds a lock");
+  }
+  // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
+  const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
+  if (failure && !is_restricted) {
+    return as(down, "the backend fails its health check", failure->text(), storage_hint(mount.storage, failure->code));
+  }
+  if (is_blocked && mount.cached) {
+    return as(down, "the cache provider is down, and failure_mode is strict", "", "restore the cache provider");
+  }
+  if (is_restricted) {
+    return as(degraded, "the credentials may not list the mount's root", failure->text(),
+              "allow s3:GetObject and s3:ListBucket on the mount's prefix");
+  }
+  if (is_cached && cached->is_degraded && cache.on) {
+    return as(degraded, std::string(kRevalidatingReason), cached->coordination->reason,
+              "reads are correct but slower; the log gives the cause, and full caching resumes when it is removed");
+  }
+  return health;
+}
+
+ComponentHealth provider_health(const CacheConfig& config, const CacheReport& cache,
+                                const std::optional<Error>& failure) {
+  using enum HealthState;
+  // A provider that could not be created is replaced by `disabled` (ProcessCache::start_provider()).
+  const bool has_started = cache.provider != "disabled";
+  const std::string& name = has_started ? cache.provider : config.provider;
+  ComponentHealth health{.kind = ComponentKind::provider, .name = name, .type = name};
+  const auto as = state_setter(health);
+  if (!has_started) {
+    return as(down, "the provider could not be started; reading from the backends", "",
+              "run `ragfs doctor` to see the cause, correct it, and restart");
+  }
+  const bool is_full = failure && failure->code == ErrorCode::full;
+  // Both causes share one reason, so that an outage is logged once.
+  if ((failure && !is_full) || cache.state == "open" || cache.state == "probing") {
+    const bool is_strict = config.failure_mode == "strict";
+    return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
+              failure && !is_full ? failure->text() : open_breaker_detail(cache), provider_hint(name));
+  }
+  if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
+  if (is_full) {
+    return as(degraded, "the provider is full and rejects new entries", failure->message,
+              name == "redis" ? "set an allkeys-* maxmemory-policy, or raise maxmemory" : provider_hint(name));
+  }
+  return health;
+}
+
+ComponentHealth lock_server_health(const std::optional<Error>& failure) {
+  ComponentHealth health{.kind = ComponentKind::provider, .name = "pathlock", .type = "redis"};
+  if (!failure) return health;
+  return state_setter(health)(HealthState::down, "the server of the path locks is failing, so mutations fail",
+                              failure->text(), provider_hint("redis"));
+}
+
+ComponentHealth disk_health(const ProviderDisk& disk) {
+  using enum ProviderDisk::State;
+  ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
+  if (disk.state == serving) return health;
+  if (disk.state == absent && disk.reason.contains("in use by another process")) {
+    return state_setter(health)(HealthState::degraded, "another process uses the disk", "",
+                                "this process caches in memory, and takes the disk over when it is released");
+  }
+  const bool is_drained = disk.state == draining || disk.state == drained;
+  const char* const hint = is_drained                ? "run `ragfs disk attach` to use it again"
+                           : disk.state == suspended ? "check the device; the disk is used again when it responds"
+                                                     : "mount or replace the disk, then run `ragfs disk attach`";
+  return state_setter(health)(is_drained ? HealthState::degraded : HealthState::down,
+                              fmt::format("the disk is {}", disk.state_name()), disk.reason, hint);
+}
+
+std::string storage_hint(Storage storage, ErrorCode code) {
+  const bool is_denied = code == ErrorCode::permission_denied;
+  switch (storage) {
+    case Storage::memory: return "";
+    case Storage::directory:
+      return is_denied ? "check the owner and mode of local_dir"
+                       : "check that local_dir exists and that its disk works";
+    case Storage::sqlite: return "check that the directory of db_path exists and is writable, and that its disk works";
+    case Storage::database_server:
+      if (is_denied) return "check sql.user, its password, and its privileges on the database";
+      return "check that the database server is running at sql.host and sql.port, and that sql.database exists";
+    case Storage::s3:
+      if (is_denied) return "check the S3 credentials, and their permissions on the bucket";
+      if (code == ErrorCode::config) return "check s3.bucket, s3.region, s3.endpoint and s3.ca_file";
+      return "check that the S3 store is running and that s3.endpoint is reachable from this machine";
+    case Storage::redis: return provider_hint("redis");
+  }
+  return "";
+}
+
+std::string provider_hint(std::string_view provider) {
+  if (provider == "redis") return "check that Redis is running at redis.endpoints, and its password, load and memory";
+  if (provider == "mooncake") return "check that the Mooncake master and its metadata server are running";
+  if (provider == "yuanrong") return "check that the openYuanrong worker is running at yuanrong.host and yuanrong.port";
+  if (provider == "embedded") return "check embedded.dram_bytes and the memory limit of this process";
+  return "check the provider's settings, and the store that it connects to";
+}
+
+}  // namespace ragfs

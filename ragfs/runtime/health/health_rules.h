@@ -1,0 +1,41 @@
+// The rules that derive the state of a component, and a hint for the operator, from its probe and its status.
+//
+// docs/operations/runbook.md has an entry for each result. None of the functions sets ComponentHealth::since_ms.
+// Thread-safety: pure functions.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "ragfs/config.h"
+#include "ragfs/error.h"
+#include "ragfs/provider.h"
+#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/health/health_report.h"
+#include "ragfs/runtime/mount_manager.h"
+
+namespace ragfs {
+
+// The reason of a mount in the coordination mode `revalidate`. The detail gives the cause.
+inline constexpr std::string_view kRevalidatingReason = "every cache hit is revalidated";
+// The reason of a mount whose `failure` is read_only.
+inline constexpr std::string_view kFailingWritesReason = "writes are failing";
+
+// In these functions, `failure` is the error of the component's latest probe.
+
+// `is_blocked`: the provider is down in strict mode, so the reads of a cached mount fail.
+ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
+                             bool is_blocked);
+// `cache` must be configured.
+ComponentHealth provider_health(const CacheConfig& config, const CacheReport& cache,
+                                const std::optional<Error>& failure);
+// The Redis server that holds the path locks.
+ComponentHealth lock_server_health(const std::optional<Error>& failure);
+ComponentHealth disk_health(const ProviderDisk& disk);
+
+// These two say what the operator should check after a failure. The text names no host path or server address.
+std::string storage_hint(Storage storage, ErrorCode code);
+std::string provider_hint(std::string_view provider);
+
+}  // namespace ragfs

@@ -1,0 +1,154 @@
+#include "ragfs/runtime/setup/engine_configs.h"
+
+#include <dlfcn.h>
+#include <fmt/format.h>
+
+#include <cstdlib>
+#include <filesystem>
+
+#include "ragfs/cache/state_dir.h"
+
+namespace ragfs {
+namespace {
+
+// Finds a plugin or host relative to this binary, in the build tree or the installation. Returns "" if it is absent.
+std::string find_installed_file(const std::string& name) {
+  std::error_code error;
+  std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
+  Dl_info info{};
+  // In a shared library or the Python module, search relative to that file instead of the program.
+  if (::dladdr(reinterpret_cast<const void*>(&find_installed_file), &info) != 0 && info.dli_fname != nullptr) {
+    const std::filesystem::path module = std::filesystem::absolute(info.dli_fname, error);
+    if (module.extension() == ".so" || module.filename().string().contains(".so.")) self = module;
+  }
+  const std::filesystem::path directory = self.parent_path();
+  // In order: the build tree, the installed program, the installed library, the Python module in the build tree,
+  // the program in a wheel that auditwheel has repaired.
+  for (const auto& candidate : {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs",
+                                directory / "..", directory / "../ragfs"}) {
+    if (std::filesystem::exists(candidate / name, error)) return (candidate / name).lexically_normal();
+  }
+  return {};
+}
+
+std::unexpected<Error> missing_engine_file(
+    std::string_view provider, std::string_view file,
+    std::string_view advice = "see the install layout in docs/getting-started/building.md") {
+  return fail(ErrorCode::config,
+              fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
+}
+
+// Sets `plugin`, `in_process` and `command` for the engine `config.name`. `environment` holds the host's NAME=VALUE
+// variables, which env(1) sets. Errors: config.
+Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
+                        const std::vector<std::string>& environment) {
+  const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
+  config.plugin = find_installed_file(file);
+  const std::string host = find_installed_file("ragfs-engine-host");
+  config.in_process = isolation == "in_process";
+  if (config.plugin.empty()) {
+    return missing_engine_file(config.name, file,
+                               fmt::format("rebuild with -D{}=ON (docs/guides/engines.md)",
+                                           config.name == "mooncake" ? "RAGFS_WITH_MOONCAKE" : "RAGFS_WITH_YUANRONG"));
+  }
+  if (host.empty() && !config.in_process) return missing_engine_file(config.name, "ragfs-engine-host");
+  if (config.in_process && !environment.empty()) {
+    return fail(ErrorCode::config, fmt::format("{}.environment: needs isolation: process", config.name));
+  }
+  config.command = {"env", "--"};
+  config.command.insert(config.command.end(), environment.begin(), environment.end());
+  config.command.push_back(host);
+  config.command.push_back(config.plugin);
+  return {};
+}
+
+void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
+  if (!value.empty()) config.options.push_back(fmt::format("{}={}", name, value));
+}
+
+}  // namespace
+
+Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets) {
+  engine::EngineConfig config;
+  config.name = "yuanrong";
+  if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
+    return std::unexpected(found.error());
+  }
+  std::string workers = fmt::format("{}:{}", section.host, section.port);
+  for (const std::string& other : section.other_workers) workers += "," + other;
+  std::string log_dir = section.log_dir.empty() ? StateDir::default_path("yuanrong-log") : section.log_dir;
+  if (!StateDir(log_dir).make()) log_dir = "";  // use the SDK's default
+  add_option(config, "workers", workers);
+  add_option(config, "etcd_address", section.etcd_address);
+  add_option(config, "cluster_name", section.cluster_name);
+  add_option(config, "connect_timeout_ms", std::to_string(section.connect_timeout_ms));
+  add_option(config, "request_timeout_ms", std::to_string(section.request_timeout_ms));
+  add_option(config, "access_key", section.access_key);
+  config.secrets.emplace_back("token", secrets.token);
+  config.secrets.emplace_back("secret_key", secrets.secret_key);
+  add_option(config, "tenant_id", section.tenant_id);
+  add_option(config, "cross_node", section.cross_node ? "1" : "0");
+  add_option(config, "log_dir", log_dir);
+  // The default limit covers the start of the host. Add the SDK's timeout once per worker, because the connection to
+  // each worker may take that long to fail.
+  config.connect_timeout_ms += section.connect_timeout_ms * static_cast<int64_t>(1 + section.other_workers.size());
+  // The provider reports `assumed` as its abilities if the engine is unreachable at startup. A host that connects later
+  // is rejected if it offers less, so these values must not exceed those that yuanrong_engine.cc reports.
+  config.assumed.native_ttl = true;
+  config.assumed.atomic_put = 8;  // the SDK's limit of keys per transaction (kMaxTransactionKeys in the plugin)
+  return config;
+}
+
+std::string mooncake_python(const std::string& configured, const std::string& host) {
+  if (!configured.empty()) return configured;
+  const char* const from_env = std::getenv("MOONCAKE_PYTHON");
+  if (from_env != nullptr && *from_env != '\0') return from_env;
+  const std::filesystem::path venv = std::filesystem::path(host).parent_path().parent_path() / "venv";
+  std::error_code error;
+  // scripts/install_test_tools.sh writes this file last, so it marks a complete installation.
+  if (std::filesystem::exists(venv / "requirements.sha256", error)) return venv / "bin/python3";
+  return "python3";
+}
+
+Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, const std::string& state_dir) {
+  engine::EngineConfig config;
+  config.name = "mooncake";
+  if (section.client == "library") {
+    if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
+      return std::unexpected(found.error());
+    }
+  } else {
+    const std::string host = find_installed_file("mooncake_host.py");
+    if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
+    config.command = {"env", "--"};
+    config.command.insert(config.command.end(), section.environment.begin(), section.environment.end());
+    config.command.insert(config.command.end(), {mooncake_python(section.python, host), host});
+  }
+  add_option(config, "local_hostname", section.local_hostname);
+  add_option(config, "metadata_server", section.metadata_server);
+  add_option(config, "master", section.master_server_addr);
+  add_option(config, "protocol", section.protocol);
+  add_option(config, "device", section.device_name);
+  add_option(config, "segment_bytes", std::to_string(section.global_segment_size));
+  add_option(config, "buffer_bytes", std::to_string(section.local_buffer_size));
+  add_option(config, "replicas", std::to_string(section.replica_num));
+  add_option(config, "preferred_segment", section.preferred_segment);
+  add_option(config, "pin", section.pin);
+  config.disk = {.directory = section.ssd_dir, .state_dir = state_dir};
+  config.connect_timeout_ms = 20'000;  // to start the host and connect to Mooncake; the section has no such setting
+  return config;
+}
+
+Result<void> check_engine_files(const CacheConfig& cache) {
+  if (cache.provider == "yuanrong") {  // yuanrong_engine() would create the log directory
+    engine::EngineConfig config;
+    config.name = cache.provider;
+    return use_plugin(config, cache.yuanrong.isolation, cache.yuanrong.environment);
+  }
+  if (cache.provider == "mooncake") {
+    if (const auto config = mooncake_engine(cache.mooncake); !config) return std::unexpected(config.error());
+  }
+  return {};
+}
+
+}  // namespace ragfs

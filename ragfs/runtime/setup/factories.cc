@@ -1,0 +1,490 @@
+#include "ragfs/runtime/setup/factories.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <iterator>
+#include <optional>
+
+#include "ragfs/backends/kv/kv_file_system.h"
+#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/queue/library_commands.h"
+#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/redis_queue_store.h"
+#include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/backends/serverinfo/server_info_file_system.h"
+#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/base/features.h"
+#include "ragfs/base/memory_limit.h"
+#include "ragfs/base/secret_file.h"
+#include "ragfs/base/secret_text.h"
+#include "ragfs/build_config.h"
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/locks/path_locks.h"
+#include "ragfs/locks/redis/redis_lease_store.h"
+#include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/providers/dynamic/dynamic_provider.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
+#include "ragfs/providers/plugin/engine_provider.h"
+#include "ragfs/providers/redis/redis_provider.h"
+#include "ragfs/runtime/setup/engine_configs.h"
+
+namespace ragfs {
+namespace {
+
+Durability durability_of(const MountConfig& mount) {
+  return parse_durability(mount.durability).value_or(Durability::sync);
+}
+
+Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
+  LocalConfig config;
+  config.root_dir = mount.local_dir;
+  config.durability = durability_of(mount);
+  auto mount_path = Path::parse(mount.path);
+  if (!mount_path) return std::unexpected(mount_path.error());
+  config.mount_path = *std::move(mount_path);
+  return LocalFileSystem::open(config);
+}
+
+// Lowers the default capacity of a backend in memory, so that clients fill it before they get the process killed.
+uint64_t within_memory_limit(uint64_t capacity_bytes) { return std::min(capacity_bytes, memory_limit_bytes() / 4); }
+
+Result<std::shared_ptr<FileSystem>> open_memfs(const MountConfig& mount) {
+  MemConfig config;
+  const bool is_default = mount.capacity_bytes == MountConfig().capacity_bytes;
+  config.capacity_bytes = is_default ? within_memory_limit(mount.capacity_bytes) : mount.capacity_bytes;
+  config.max_entries = static_cast<uint64_t>(mount.max_entries);
+  return MemFileSystem::open(config);
+}
+
+Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) {
+  return KvFileSystem::open({.capacity_bytes = within_memory_limit(KvConfig().capacity_bytes)});
+}
+
+Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
+  QueueConfig config;
+  config.capacity_bytes = within_memory_limit(config.capacity_bytes);
+  config.db_path = mount.queue.db_path;
+  config.recover_stale_secs = mount.queue.recover_stale_sec;
+  config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
+  config.busy_timeout_ms = mount.queue.busy_timeout_ms;
+  config.durability = durability_of(mount);
+  return QueueFileSystem::open(config);
+}
+
+Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
+                                                      [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
+  if constexpr (feature::kRedis.built) {
+    Result<std::shared_ptr<redis::CommandRunner>> client = std::move(shared);
+    // Commands go through OpenViking's provider library if requested, else through the shared client or a new one.
+    if (queue.through_library) {
+      client = redis::LibraryCommands::open(cache.dynamic.library, cache.dynamic.given_params);
+    } else if (*client == nullptr) {
+      client = open_shared_redis_client(cache);
+    }
+    if (!client) return std::unexpected(client.error());
+    redis::RedisQueueStore::Times times;
+    times.visibility_timeout_secs = queue.visibility_timeout_sec;
+    return std::make_shared<QueueFileSystem>(std::make_unique<redis::RedisQueueStore>(
+        *std::move(client), queue.service_name.value_or(cache.name_space), times));
+  }
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<FileSystem>> open_serverinfofs(const MountConfig& /*mount*/) {
+  return std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION);
+}
+
+std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
+  if (disk.directories.empty()) return std::nullopt;
+  SecondTierConfig config;
+  for (const std::string& directory : disk.directories) {
+    DiskTierConfig tier;
+    tier.directory = directory;
+    tier.capacity_bytes = disk.capacity_bytes;
+    tier.bucket_bytes = disk.bucket_bytes;
+    tier.min_free_bytes = disk.min_free_bytes;
+    tier.hang_timeout_ms = disk.hang_timeout_ms;
+    tier.read_threads = static_cast<uint32_t>(disk.read_threads);
+    tier.direct_io = disk.direct_io;
+    config.disks.push_back(std::move(tier));
+  }
+  config.offload_on_put = disk.admission == "on_put";
+  config.admit_all = disk.admission == "all" || config.offload_on_put;
+  config.promote_hits = static_cast<uint32_t>(disk.promote_hits);
+  config.queue_bytes = disk.queue_bytes;
+  config.flush_ms = disk.flush_ms;
+  return config;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  EmbeddedConfig config;
+  config.dram_bytes = cache.embedded.effective_dram_bytes(memory_limit_bytes());
+  config.max_objects = static_cast<uint64_t>(cache.embedded.max_objects);
+  config.max_object_bytes = std::min(cache.embedded.max_object_bytes, config.dram_bytes / 8);
+  config.shards = static_cast<uint32_t>(cache.embedded.shards);
+  config.account_share_percent = static_cast<uint32_t>(cache.embedded.account_share_percent);
+  config.disk = disk_config(cache.embedded.disk);
+  if (config.disk) config.disk->state_dir = cache.state_dir;
+  config.log = [log](std::string_view line) {
+    if (log != nullptr) {
+      log->write(LogLevel::warn, line);
+    } else {
+      warn_on_stderr("ragfs", line);
+    }
+  };
+  return EmbeddedProvider::create(config);
+}
+
+// Returns the first secret that is configured: `given`, the environment variable `env`, or `file`. The result is empty
+// if there is none. `field` is the configuration key, for error messages.
+Result<Secret> read_secret(std::string_view field, const std::string& env, const std::string& file,
+                           const std::string& given = {}) {
+  if (!given.empty()) return Secret(given);
+  if (!env.empty()) {
+    const char* value = std::getenv(env.c_str());
+    if (value != nullptr && *value != '\0') return Secret(value);
+    return fail(ErrorCode::config,
+                fmt::format("{}_env: the environment variable {} is not set or empty", field, shown_variable(env)));
+  }
+  if (file.empty()) return Secret();
+  Result<Secret> secret = Secret::from_file(file);
+  if (!secret) return fail(ErrorCode::config, fmt::format("{}_file: {}", field, secret.error().message));
+  return secret;
+}
+
+Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
+  if constexpr (feature::kS3.built) {
+    const S3Section& section = mount.s3;
+    auto secret_key = read_secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
+                                  section.given_secret_access_key);
+    if (!secret_key) return std::unexpected(secret_key.error());
+    auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
+    if (!token) return std::unexpected(token.error());
+    auto markers = s3::parse_marker_mode(section.directory_marker_mode);
+    if (!markers) return std::unexpected(markers.error());
+    s3::S3Config config;
+    config.bucket = section.bucket;
+    config.region = section.region;
+    config.endpoint = section.endpoint;
+    config.disable_tls = section.disable_ssl;
+    config.use_path_style = section.use_path_style;
+    config.prefix = section.prefix;
+    config.ca_file = section.ca_file;
+    config.access_key_id = section.access_key_id;
+    config.secret_access_key = *std::move(secret_key);
+    config.session_token = token->value();
+    config.profile = section.profile;
+    config.encoded_chars = section.normalize_encoding_chars;
+    config.markers = *markers;
+    config.batch_delete = !section.disable_batch_delete;
+    config.detect_content_type = section.auto_detect_content_type;
+    config.confirm_writes = section.confirm_writes && mount.cache;  // only the cache needs it
+    config.connect_timeout_ms = section.connect_timeout_ms;
+    config.stall_timeout_ms = section.stall_timeout_ms;
+    config.attempts = section.attempts;
+    config.max_parallel = section.max_parallel;
+    config.max_calls = section.max_calls;
+    config.part_bytes = section.part_bytes;
+    config.server_side_encryption = section.server_side_encryption;
+    config.sse_kms_key_id = section.sse_kms_key_id;
+    return s3::S3FileSystem::open(config);
+  }
+  return feature::kS3.missing();
+}
+
+Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
+  const SqlSection& section = mount.sql;
+  auto password = read_secret("sql.password", section.password_env, section.password_file, section.given_password);
+  if (!password) return std::unexpected(password.error());
+  SqlConfig config;
+  config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
+                    : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
+                                                    : SqlConfig::Database::sqlite;
+  // The default db_path is ":memory:". An empty one makes SQLite use a temporary file.
+  if (!section.db_path.empty() || section.temporary) config.db_path = section.db_path;
+  config.server = {.host = section.host,
+                   .port = section.port,
+                   .user = section.user,
+                   .password = *std::move(password),
+                   .database = section.database,
+                   .tls = section.tls,
+                   .ca_file = section.ca_file,
+                   .connect_timeout_ms = section.connect_timeout_ms,
+                   .stall_timeout_ms = section.stall_timeout_ms};
+  config.pool_size = section.pool_size;
+  config.busy_timeout_ms = section.busy_timeout_ms;
+  config.max_file_bytes = section.max_file_bytes;
+  config.durability = durability_of(mount);
+  return SqlFileSystem::open(config);
+}
+
+Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
+  const RedisSection& section = cache.redis;
+  redis::RedisConfig out;
+  out.mode = section.mode == "sentinel"  ? redis::Mode::sentinel
+             : section.mode == "cluster" ? redis::Mode::cluster
+                                         : redis::Mode::standalone;
+  for (const std::string& text : section.endpoints) {
+    auto endpoint = redis::Endpoint::parse(text);
+    if (!endpoint) return std::unexpected(endpoint.error());
+    out.endpoints.push_back(*std::move(endpoint));
+  }
+  auto password = read_secret("redis.password", section.password_env, section.password_file, section.given_password);
+  if (!password) return std::unexpected(password.error());
+  auto sentinel = read_secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
+                              section.given_sentinel_password);
+  if (!sentinel) return std::unexpected(sentinel.error());
+  out.credentials = {section.username, *password};
+  out.sentinel_credentials = {section.sentinel_username, *sentinel};
+  out.master_name = section.master_name;
+  out.db = section.db;
+  out.key_prefix = section.key_prefix;
+  out.hash_tag = section.hash_tag;
+  out.pool_size = section.pool_size;
+  out.connect_timeout_ms = section.connect_timeout_ms;
+  out.max_batch_keys = section.max_batch_keys;
+  out.max_batch_bytes = static_cast<int64_t>(section.max_batch_bytes);
+  out.read_from_replica = section.read_from_replica;
+  out.wait_replicas = section.wait_replicas;
+  out.wait_aof = section.wait_aof;
+  out.wait_timeout_ms = section.wait_timeout_ms;
+  out.tls = {section.tls_ca_file, section.tls_cert_file, section.tls_key_file, section.tls_server_name,
+             section.tls_insecure_skip_verify};
+  return out;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+  auto config = redis_config(cache);
+  if (!config) return std::unexpected(config.error());
+  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(*std::move(config));
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config,
+                                                   const std::shared_ptr<Log>& log) {
+  if (!config) return std::unexpected(config.error());
+  if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
+  return engine::EngineProvider::create(*std::move(config));
+}
+
+Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  return open_engine(mooncake_engine(cache.mooncake, cache.state_dir), log);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  const YuanrongSection& section = cache.yuanrong;
+  auto token = read_secret("yuanrong.token", section.token_env, section.token_file);
+  if (!token) return std::unexpected(token.error());
+  auto key = read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
+  if (!key) return std::unexpected(key.error());
+  return open_engine(yuanrong_engine(section, {*token, *key}), log);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_dynamic(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+  const DynamicSection& section = cache.dynamic;
+  Result<std::string> parameters = section.given_params;
+  if (parameters->empty()) parameters = section.params_file.empty() ? "{}" : read_secret_file(section.params_file);
+  if (!parameters) return fail(ErrorCode::config, "dynamic.params_file: " + parameters.error().message);
+  return dynamic::DynamicProvider::create(section.library, *std::move(parameters));
+}
+
+Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const std::shared_ptr<Log>&) {
+  return std::make_shared<DisabledProvider>();
+}
+
+struct Backend {
+  const char* name;
+  Result<std::shared_ptr<FileSystem>> (*open)(const MountConfig&);
+  bool built = true;
+};
+constexpr Backend kBackends[] = {{"localfs", open_localfs},
+                                 {"memfs", open_memfs},
+                                 {"s3fs", open_s3fs, feature::kS3.built},
+                                 {"sqlfs", open_sqlfs},
+                                 {"kvfs", open_kvfs},
+                                 {"queuefs", open_queuefs},
+                                 {"serverinfofs", open_serverinfofs}};
+
+struct Provider {
+  const char* name;
+  Result<std::shared_ptr<CacheProvider>> (*open)(const CacheConfig&, const std::shared_ptr<Log>&);
+};
+constexpr Provider kProviders[] = {{"embedded", open_embedded}, {"redis", open_redis},     {"mooncake", open_mooncake},
+                                   {"yuanrong", open_yuanrong}, {"dynamic", open_dynamic}, {"disabled", open_disabled}};
+
+}  // namespace
+
+std::vector<std::string> known_backends() {
+  std::vector<std::string> names;
+  for (const Backend& backend : kBackends) {
+    if (backend.built) names.emplace_back(backend.name);
+  }
+  return names;
+}
+
+std::vector<std::string> known_providers() {
+  std::vector<std::string> names;
+  for (const Provider& provider : kProviders) names.emplace_back(provider.name);
+  return names;
+}
+
+std::vector<std::string> available_providers() {
+  std::vector<std::string> names = known_providers();
+  std::erase_if(names, [](const std::string& name) {
+    CacheConfig cache;
+    cache.provider = name;
+    return !check_provider_available(cache);
+  });
+  return names;
+}
+
+Result<void> check_provider_available(const CacheConfig& cache) {
+  if (cache.provider == "redis" && !feature::kRedis.built) return feature::kRedis.missing();
+  const std::string& library = cache.dynamic.library;
+  if (cache.provider == "dynamic" && !library.empty() && ::access(library.c_str(), R_OK) != 0) {
+    return fail(ErrorCode::config, fmt::format("provider library {}: is missing or not readable", library));
+  }
+  return check_engine_files(cache);
+}
+
+Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
+                                                 std::shared_ptr<redis::RedisClient> redis) {
+  if (mount.type == "queuefs" && mount.queue.in_redis) return open_redis_queues(mount.queue, cache, std::move(redis));
+  for (const Backend& backend : kBackends) {
+    if (mount.type == backend.name) return backend.open(mount);
+  }
+  return fail(ErrorCode::config, fmt::format("backend \"{}\" is not in this build; available: {}", mount.type,
+                                             fmt::join(known_backends(), ", ")));
+}
+
+std::vector<std::string> warnings_of(const FileSystem& backend) {
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) {
+      (void)check_lock_files(backend);  // tests conditional writes; warnings() reports the result
+      return store->warnings();
+    }
+  }
+  return {};
+}
+
+Result<void> check_lock_files(const FileSystem& backend) {
+  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend);
+      local != nullptr && !local->supports_file_locks()) {
+    return fail(ErrorCode::config, fmt::format("pathlock.provider filesystem needs file locks (F_OFD_SETLK), which {} "
+                                               "lacks; set pathlock.provider to memory (one process) or cache (Redis)",
+                                               local->root_dir()));
+  }
+  if constexpr (feature::kS3.built) {
+    constexpr int64_t kTimeoutMs = 5'000;
+    const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend);
+    // If the store is unreachable or read-only now, s3fs repeats the test before it writes a lock file.
+    if (store != nullptr &&
+        !store->supports_conditional_writes({.deadline = Deadline::in_ms(kTimeoutMs)}).value_or(true)) {
+      return fail(
+          ErrorCode::config,
+          "pathlock.provider filesystem needs conditional writes (If-None-Match, If-Match), which this S3 store "
+          "does not enforce; set pathlock.provider to memory (one process) or cache (Redis)");
+    }
+  }
+  return {};
+}
+
+Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to) {
+  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend))
+    return local->is_unfinished_move(ctx, from, to);
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend))
+      return store->is_unfinished_move(ctx, from, to);
+  }
+  return false;
+}
+
+const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return &store->stats();
+  }
+  return nullptr;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  if (cache.custom_provider != nullptr) return cache.custom_provider;
+  for (const Provider& provider : kProviders) {
+    if (cache.provider == provider.name) return provider.open(cache, log);
+  }
+  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}",
+                                             cache.provider, fmt::join(available_providers(), ", ")));
+}
+
+Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {
+  auto config = redis_config(cache);
+  if (!config) return std::unexpected(config.error());
+  if constexpr (feature::kRedis.built) return redis::RedisClient::create(*std::move(config));
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
+  if constexpr (feature::kRedis.built) return open_redis_client(cache);
+  return feature::kRedis.missing();
+}
+
+PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<MountTable>& table,
+                                  const std::shared_ptr<MountTable>& shared_backends,
+                                  [[maybe_unused]] const std::shared_ptr<redis::RedisClient>& redis) {
+  const PathLockConfig& pathlock = config.pathlock;
+  const auto expire_ms = static_cast<int64_t>(pathlock.lock_expire_secs * 1000);
+  PathLocksConfig locks;
+  locks.expire_ms = expire_ms;
+  if (pathlock.provider == "filesystem") {
+    locks.make_store = [=] { return std::make_unique<FileLeaseStore>(table, shared_backends, expire_ms); };
+  }
+  if constexpr (feature::kRedis.built) {  // otherwise validation has rejected the provider
+    if (pathlock.provider == "cache") {
+      const std::string service = pathlock.service_name.empty() ? config.cache.name_space : pathlock.service_name;
+      locks.make_store = [=] { return std::make_unique<RedisLeaseStore>(redis, service, expire_ms); };
+    }
+  }
+  return locks;
+}
+
+Result<std::shared_ptr<Log>> open_log(const Config& config) {
+  auto log = Log::open(config.log);
+  if (!log) return fail(ErrorCode::config, fmt::format("{}: {}", config.place("log.file"), log.error().text()));
+  return log;
+}
+
+Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption, std::shared_ptr<Log> log) {
+  if (!encryption.given()) return std::shared_ptr<const KeyRing>();
+  if (!encryption.key_service.empty()) {
+    return fail(ErrorCode::config, fmt::format("encryption.provider: only OpenViking can fetch the root key from {}, "
+                                               "so the ragfs command cannot open these files",
+                                               encryption.key_service));
+  }
+  const bool is_file = encryption.root_key_env.empty();
+  const Result<Secret> text = read_secret("encryption.root_key", encryption.root_key_env, "");
+  if (!text) return std::unexpected(text.error());
+  auto keys = is_file ? KeyRing::load(encryption.root_key_file, std::move(log)) : KeyRing::parse(text->value());
+  if (!keys) {
+    return fail(ErrorCode::config,
+                fmt::format("encryption.root_key_{}: {}", is_file ? "file" : "env", keys.error().message));
+  }
+  return std::shared_ptr<const KeyRing>(*std::move(keys));
+}
+
+Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider) {
+  if (cache.near_cache_bytes == 0 || provider.capabilities().zero_copy) return std::shared_ptr<CacheProvider>();
+  EmbeddedConfig config;
+  config.dram_bytes = cache.near_cache_bytes;
+  config.max_object_bytes = std::min(config.max_object_bytes, cache.near_cache_bytes / 8);
+  auto created = EmbeddedProvider::create(config);
+  if (!created) {
+    return fail(created.error().code, fmt::format("near_cache_bytes: {}", created.error().message));
+  }
+  return std::shared_ptr<CacheProvider>(std::move(*created));
+}
+
+}  // namespace ragfs

@@ -1,0 +1,130 @@
+#include "ragfs/server/limits/worker_pool.h"
+
+#include <algorithm>
+
+namespace ragfs::server {
+namespace {
+
+size_t quarters_of(size_t total, size_t quarters) { return std::max<size_t>(1, total * quarters / 4); }
+
+}  // namespace
+
+WorkerPool::WorkerPool(size_t threads, size_t queue_limit) : thread_count_(threads), queue_limit_(queue_limit) {
+  threads_.reserve(threads);
+  for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { run(); });
+}
+
+WorkerPool::~WorkerPool() { stop(); }
+
+bool WorkerPool::submit(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, true); }
+
+bool WorkerPool::submit_unbounded(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, false); }
+
+size_t WorkerPool::caller_total(size_t caller, size_t Queue::* field) const {
+  size_t total = 0;
+  for (auto it = queues_.lower_bound({caller, false}); it != queues_.end() && it->first.caller == caller; ++it) {
+    total += it->second.*field;
+  }
+  return total;
+}
+
+bool WorkerPool::has_room(JobClass job_class) const {
+  if (limited_ >= queue_limit_) return false;
+  const auto queue = queues_.find(job_class);
+  if (job_class.scan && queue != queues_.end() && queue->second.limited >= quarters_of(queue_limit_, 1)) return false;
+  return job_class.caller == 0 || caller_total(job_class.caller, &Queue::limited) < quarters_of(queue_limit_, 3);
+}
+
+bool WorkerPool::may_start(JobClass job_class) const {
+  // After stop(), a thread exits when no job may start. The limits are lifted, so that all threads empty the queues.
+  if (stopping_) return true;
+  if (job_class.scan && running_scans_ >= quarters_of(thread_count_, 2)) return false;
+  if (job_class.caller == 0) return true;
+  if (job_class.scan && queues_.at(job_class).running >= quarters_of(thread_count_, 1)) return false;
+  return caller_total(job_class.caller, &Queue::running) < quarters_of(thread_count_, 3);
+}
+
+// Prefers the queue with the fewest running jobs and, among those, the one whose first job was submitted first.
+WorkerPool::Queues::iterator WorkerPool::next_queue() {
+  const auto rank = [](const Queue& queue) { return std::pair(queue.running, queue.jobs.front().sequence); };
+  auto best = queues_.end();
+  for (auto it = queues_.begin(); it != queues_.end(); ++it) {
+    if (it->second.jobs.empty() || !may_start(it->first)) continue;
+    if (best == queues_.end() || rank(it->second) < rank(best->second)) best = it;
+  }
+  return best;
+}
+
+bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
+  bool wake = false;
+  {
+    const MutexLock lock(mutex_);
+    if (stopping_ || (limited && !has_room(job_class))) return false;
+    Queue& queue = queues_[job_class];
+    queue.jobs.push_back({std::move(job), next_sequence_++, limited});
+    queue.limited += limited ? 1 : 0;
+    limited_ += limited ? 1 : 0;
+    ++queued_;
+    wake = idle_ > 0;
+  }
+  if (wake) wake_.notify_one();
+  return true;
+}
+
+void WorkerPool::stop() {
+  {
+    const MutexLock lock(mutex_);
+    stopping_ = true;
+  }
+  wake_.notify_all();
+  for (std::thread& thread : threads_) {
+    if (thread.joinable()) thread.join();
+  }
+}
+
+void WorkerPool::run() {
+  while (true) {
+    Job job;
+    Queues::iterator it;  // stays valid while the job runs, because a queue with a running job is not erased
+    {
+      const MutexLock lock(mutex_);
+      while ((it = next_queue()) == queues_.end()) {
+        if (stopping_) return;
+        ++idle_;
+        wake_.wait_until(mutex_, Deadline::never());
+        --idle_;
+      }
+      Queue& queue = it->second;
+      const size_t limited = queue.jobs.front().limited ? 1 : 0;
+      job = std::move(queue.jobs.front().job);
+      queue.jobs.pop_front();
+      queue.limited -= limited;
+      limited_ -= limited;
+      --queued_;
+      ++queue.running;
+      ++busy_;
+      running_scans_ += it->first.scan ? 1 : 0;
+      // The end of a job wakes no thread, but can unblock two queues: through its caller's limit and the scan limit.
+      // This thread serves only one of them, so it wakes another thread.
+      if (idle_ > 0 && queued_ > 0 && next_queue() != queues_.end()) wake_.notify_one();
+    }
+    job();
+    job = nullptr;  // destroys the captures without the lock, and while the job still counts as running
+    const MutexLock lock(mutex_);
+    --busy_;
+    running_scans_ -= it->first.scan ? 1 : 0;
+    if (--it->second.running == 0 && it->second.jobs.empty()) queues_.erase(it);
+  }
+}
+
+size_t WorkerPool::queued() const {
+  const MutexLock lock(mutex_);
+  return queued_;
+}
+
+size_t WorkerPool::busy() const {
+  const MutexLock lock(mutex_);
+  return busy_;
+}
+
+}  // namespace ragfs::server
