@@ -45,7 +45,7 @@ class ListingBuilder {
 
   void add(std::string key, FileInfo info) {
     const std::string_view component = std::string_view(key).substr(key.rfind('/') + 1);
-    if (is_own_object(component)) return;
+    if (is_own_object(info.is_dir() ? std::string(component) + '/' : component)) return;
     std::optional<std::string> name = codec_.name(component);
     info.name = name ? *std::move(name) : unreadable_name(key);
     const auto [it, inserted] = origins_.try_emplace(info.name, Origin{entries_.size(), key});
