@@ -115,7 +115,11 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
   if (fault == Fault::fail_before) return fail(ErrorCode::io, "injected failure before the mutation");
   if (fault == Fault::timeout_lost) return fail(ErrorCode::timeout, "injected lost request");
   if (fault == Fault::timeout_delayed) {
-    queue_delayed([this, ctx, touched = std::move(touched), change](int64_t expires_ns) {
+    // The request is already on its way, and the caller's locks are destroyed before it lands.
+    Context unlocked = ctx;
+    unlocked.lock_expiry = nullptr;
+    unlocked.intent_lock = nullptr;
+    queue_delayed([this, ctx = std::move(unlocked), touched = std::move(touched), change](int64_t expires_ns) {
       apply(touched, [&] {
         // Check the expiry again, because waiting for the change mutex may have taken time.
         if (Clock::system().monotonic_ns() <= expires_ns) (void)change(ctx);
