@@ -1,5 +1,5 @@
-// FileSystem: the interface to a tree of files. Backends implement it, wrappers (statistics, locks, encryption, cache,
-// mounts) implement it on top of another FileSystem, and the CLI, HTTP server and Python module call it.
+// FileSystem: the interface to a tree of files. The CLI, HTTP server and Python module call it, and each layer (locks,
+// mounts, statistics, encryption, cache) implements it on top of the next. Storage implements Backend (backend.h).
 //
 // - The semantics are those of upstream RAGFS, which OpenViking uses. Where its backends differ, this file decides.
 // - Paths are normalized and relative to the file system's own root. Sizes and offsets are in bytes.
@@ -70,7 +70,17 @@ struct FileMeta {
   bool cacheable = true;
 };
 
-// A consistent snapshot of a whole file: data.size() equals meta.size.
+// The part of a file to read. The default is the whole file.
+struct ReadRange {
+  uint64_t offset = 0;
+  uint64_t size = 0;                       // at most this many bytes; 0 = to the end
+  std::string_view expected_version = {};  // FileMeta::version; empty accepts any. Not owned.
+  // The caller ignores FileContent::meta, so a backend need not ensure that it matches the data.
+  bool data_only = false;
+  bool is_whole() const { return offset == 0 && size == 0; }
+};
+
+// A file or a range of it, with the metadata of the whole file in the same state.
 struct FileContent {
   Bytes data;
   FileMeta meta;
@@ -239,6 +249,9 @@ struct GrepFilter {
   bool no_ignore = false;  // also search the paths that .gitignore and .ignore files exclude
 };
 
+struct GrepDecoder;
+class IgnoreRules;
+
 struct GrepOptions {
   std::string pattern;  // a regular expression in ripgrep's syntax
   bool recursive = false;
@@ -252,6 +265,10 @@ struct GrepOptions {
   UnreadableSink on_unreadable;
   // If unset, Ragfs::fs() uses the default filter, and a backend follows upstream; see `ripgrep_semantics`.
   std::optional<GrepFilter> filter = {};
+  // Set by the library: the decryption of the files, and the user's global ignore file for the Python module. Not owned.
+  // A wrapper passes them on; other callers leave them null.
+  const GrepDecoder* decoder = nullptr;
+  const IgnoreRules* global_ignore = nullptr;
 };
 
 struct GrepLine {
@@ -329,9 +346,12 @@ class FileSystem {
   // Non-blocking read() of the whole file, for event loops. Returns nullopt if the read would fail or would have to
   // wait for a disk, the network or a long-held lock; the caller then uses read() on another thread.
   virtual std::optional<Bytes> try_read(const Context& ctx, PathView path);
-  // Reads the whole file and its metadata as one consistent snapshot.
-  // Errors: not_found, is_a_directory, io (also if the file changed during every attempt).
-  virtual Result<FileContent> read_file(const Context& ctx, PathView path) = 0;
+  // Like read(), but returns the range and the metadata of the whole file as one consistent snapshot. To read a file in
+  // parts, pass the version of the first part as range.expected_version for the others.
+  // Errors: not_found, is_a_directory, stale_handle (another version), io (also if it changed during every attempt).
+  virtual Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) = 0;
+  // read_range() of the whole file: data.size() equals meta.size.
+  Result<FileContent> read_file(const Context& ctx, PathView path) { return read_range(ctx, path, {}); }
   // Writes `data` as `flag` specifies. A whole-file write is atomic: readers see the old or the new contents.
   // Errors: not_found, is_a_directory, already_exists (create_new), invalid_operation (a whole-file write with a
   // nonzero offset).
@@ -383,7 +403,7 @@ class FileSystem {
   virtual std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
   // Prefetches listings for a tree walk: returns as many complete directories at or below `path` as `max_requests`
-  // storage requests yield. The backend chooses them. Returns none unless traits().recursive_listing is set.
+  // storage requests yield. The backend chooses them, and bounds their total size. Returns none unless traits().recursive_listing is set.
   // Errors: as read_dir().
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                        size_t max_requests);
@@ -440,6 +460,9 @@ Result<void> check_durability(const FileSystemTraits& traits, Durability wanted)
 
 // For backends that store no modes and always report `fixed`. Errors: not_supported if `mode` differs from it.
 Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uint32_t mode, uint32_t fixed);
+
+// Errors: stale_handle if `range` expects a version other than `version`.
+Result<void> check_expected_version(PathView path, const ReadRange& range, std::string_view version);
 
 // Errors: invalid_operation unless `flag` writes a whole file.
 Result<void> check_whole_file(PathView path, WriteFlag flag);

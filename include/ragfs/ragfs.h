@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/backend.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"

@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <unordered_set>
 
+#include "ragfs/fs/default_calls.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/fs/tracked_call.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
@@ -18,25 +18,21 @@ namespace {
 // ensure_parent_dirs() starts again if an ancestor is removed concurrently.
 constexpr int kMaxEnsureParentAttempts = 4;
 
-// Creates `dir` and its missing ancestors. `call` collects the ResultFlags of each mkdir().
-Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
+// Creates `dir` and its missing ancestors. `flags` collects the ResultFlags of each mkdir().
+Result<void> ensure_dir(PathView dir, const DirectoryCalls& calls, ResultFlags& flags) {
   if (dir.is_root()) return {};
-  Result<FileInfo> info = fs.stat(call.ctx, dir);
+  Result<FileInfo> info = calls.stat(dir);
   if (info && info->is_dir()) return {};
   if (info) return fail_at(ErrorCode::not_a_directory, dir);
   if (info.error().code != ErrorCode::not_found) return std::unexpected(std::move(info.error()));
-  if (Result<void> parent_result = ensure_dir(fs, call, dir.parent(), mode); !parent_result) return parent_result;
-  Result<void> created = call.merge(fs.mkdir(call.ctx, dir, mode));
+  if (Result<void> parent_result = ensure_dir(dir.parent(), calls, flags); !parent_result) return parent_result;
+  FlaggedResult<void> created = calls.mkdir(dir);
+  flags |= flags_of(created);
   if (created || created.error().code != ErrorCode::already_exists) return created;
   // Another caller created it first. That is a success if it is a directory.
-  info = fs.stat(call.ctx, dir);
+  info = calls.stat(dir);
   if (info && !info->is_dir()) return fail_at(ErrorCode::not_a_directory, dir);
   return info ? Result<void>{} : std::unexpected(std::move(info.error()));
-}
-
-// A source for tree walks that calls read_dir() for each directory and does not prefetch.
-DirectorySource listings_of(FileSystem& fs, const Context& ctx) {
-  return {[&fs, &ctx](PathView dir) { return fs.read_dir(ctx, dir); }, {}};
 }
 
 std::string durability_limit_of(const FileSystemTraits& traits) {
@@ -100,22 +96,31 @@ Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uin
                                                     path.text(), mode, traits.type, fixed));
 }
 
+Result<void> check_always_synced(const FileSystemTraits& traits, PathView path) {
+  if (traits.durability == Durability::sync) return {};
+  return fail(ErrorCode::not_supported,
+              fmt::format("{} cannot be synced: {}", path.text(), durability_limit_of(traits)));
+}
+
+FlaggedResult<void> ensure_directories(PathView dir, const DirectoryCalls& calls) {
+  ResultFlags flags;
+  FlaggedResult<void> result;
+  for (int attempt = 0; attempt < kMaxEnsureParentAttempts; ++attempt) {
+    result = ensure_dir(dir, calls, flags);
+    if (result || result.error().code != ErrorCode::not_found) break;
+  }
+  add_flags(result, flags);
+  return result;
+}
+
 Result<void> FileSystem::sync(const Context& ctx, PathView path) {
   if (const Result<FileInfo> info = stat(ctx, path); !info) return std::unexpected(info.error());
-  if (traits().durability == Durability::sync) return {};
-  return fail(ErrorCode::not_supported,
-              fmt::format("{} cannot be synced: {}", path.text(), durability_limit_of(traits())));
+  return check_always_synced(traits(), path);
 }
 
 FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    Result<void> result;
-    for (int attempt = 0; attempt < kMaxEnsureParentAttempts; ++attempt) {
-      result = ensure_dir(*this, call, path.parent(), mode);
-      if (result || result.error().code != ErrorCode::not_found) return result;
-    }
-    return result;
-  });
+  return ensure_directories(path.parent(), {.stat = [&](PathView dir) { return stat(ctx, dir); },
+                                            .mkdir = [&](PathView dir) { return mkdir(ctx, dir, mode); }});
 }
 
 Result<WriteResult> FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
@@ -196,40 +201,32 @@ Result<WriteResult> FileSystem::copy(const Context& ctx, PathView from, PathView
 }
 
 Result<std::vector<TreeEntry>> FileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return walk_tree(ctx, path, options, listings_of(*this, ctx));
+  WalkSource source(*this, ctx);
+  return walk_tree(source, path, options);
 }
 
 Result<GlobPage> FileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                   const GlobOptions& options) {
-  return walk_glob(ctx, path, pattern, options, listings_of(*this, ctx));
+  WalkSource source(*this, ctx);
+  return walk_glob(source, path, pattern, options);
 }
 
 Result<void> FileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
-  const GrepSource source{listings_of(*this, ctx), [&](PathView file) { return stat(ctx, file); },
-                          [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); }};
-  return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
+  WalkSource source(*this, ctx);
+  return walk_grep(source, path, options, sink);
 }
 
 std::vector<Result<Bytes>> FileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<Bytes>> results;
-  results.reserve(paths.size());
-  for (const PathView path : paths) results.push_back(read(ctx, path, 0, 0));
-  return results;
+  return one_by_one<Bytes>(paths, [&](PathView path) { return read(ctx, path, 0, 0); });
 }
 
 std::vector<Result<FileInfo>> FileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<FileInfo>> results;
-  results.reserve(paths.size());
-  for (const PathView path : paths) results.push_back(stat(ctx, path));
-  return results;
+  return one_by_one<FileInfo>(paths, [&](PathView path) { return stat(ctx, path); });
 }
 
 std::vector<Result<std::vector<FileInfo>>> FileSystem::read_dir_many(const Context& ctx,
                                                                      std::span<const PathView> paths) {
-  std::vector<Result<std::vector<FileInfo>>> results;
-  results.reserve(paths.size());
-  for (const PathView path : paths) results.push_back(read_dir(ctx, path));
-  return results;
+  return one_by_one<std::vector<FileInfo>>(paths, [&](PathView path) { return read_dir(ctx, path); });
 }
 
 FlaggedResult<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
@@ -254,17 +251,12 @@ std::vector<Result<WriteResult>> FileSystem::write_many(const Context& ctx, std:
   if (auto distinct = check_distinct(items); !distinct) {
     return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
   }
-  std::vector<Result<WriteResult>> results;
-  results.reserve(items.size());
-  for (const WriteItem& item : items) results.push_back(write(ctx, item.path, item.data, 0, WriteFlag::create));
-  return results;
+  return one_by_one<WriteResult>(
+      items, [&](const WriteItem& item) { return write(ctx, item.path, item.data, 0, WriteFlag::create); });
 }
 
 std::vector<Result<WriteResult>> FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  std::vector<Result<WriteResult>> results;
-  results.reserve(items.size());
-  for (const CopyItem& item : items) results.push_back(copy(ctx, item.from, item.to));
-  return results;
+  return one_by_one<WriteResult>(items, [&](const CopyItem& item) { return copy(ctx, item.from, item.to); });
 }
 
 bool are_independent(std::span<const CopyItem> items) {
@@ -285,6 +277,11 @@ bool are_independent(std::span<const CopyItem> items) {
     add_ancestors(item.from);
   }
   return std::ranges::none_of(targets, [&](std::string_view target) { return sources_and_ancestors.contains(target); });
+}
+
+Result<void> check_expected_version(PathView path, const ReadRange& range, std::string_view version) {
+  if (range.expected_version.empty() || range.expected_version == version) return {};
+  return fail(ErrorCode::stale_handle, fmt::format("{} changed while it was being read; read it again", path.text()));
 }
 
 Result<void> check_whole_file(PathView path, WriteFlag flag) {

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "ragfs/fs/agfs_view.h"
-#include "ragfs/fs/exception_barrier.h"
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/path_lock_file_system.h"
@@ -52,7 +51,7 @@ class Wrappers : public ::testing::Test {
     first->put("/sub/z", "1z");
     second->put("/x", "2x");
     const auto wrapped = [](std::shared_ptr<FileSystem> backend) {
-      return std::make_shared<StatsFileSystem>(std::make_shared<ExceptionBarrier>(std::move(backend)));
+      return std::make_shared<StatsFileSystem>(std::move(backend));
     };
     ASSERT_TRUE(table->mount(PathView::from_normal("/a"), wrapped(first)));
     ASSERT_TRUE(table->mount(PathView::from_normal("/b"), wrapped(second)));

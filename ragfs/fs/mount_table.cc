@@ -321,8 +321,8 @@ Result<Bytes> MountTable::read(const Context& ctx, PathView path, uint64_t offse
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->read(ctx, p, offset, size); });
 }
 
-Result<FileContent> MountTable::read_file(const Context& ctx, PathView path) {
-  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->read_file(ctx, p); });
+Result<FileContent> MountTable::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->read_range(ctx, p, range); });
 }
 
 Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,

@@ -52,7 +52,7 @@ class MountTable final : public FileSystem {
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
-  Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
   Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;

@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-constexpr std::array<std::string_view, kOperationCount> kNames = {
+constexpr std::array<std::string_view, static_cast<size_t>(Operation::read_dirs_below) + 1> kNames = {
     "read",
     "read_dir",
     "stat",
@@ -30,6 +30,8 @@ constexpr std::array<std::string_view, kOperationCount> kNames = {
     "tree_dir",
     "glob_dir",
     "grep",
+    "sync",
+    "read_dirs_below",
 };
 static_assert(!kNames.back().empty(), "a name for every Operation");
 

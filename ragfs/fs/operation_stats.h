@@ -20,7 +20,7 @@ namespace ragfs {
 
 enum class Operation : uint8_t {
   // sampled
-  read,  // includes read_file
+  read,  // includes read_range
   read_dir,
   stat,
   exists,
@@ -45,6 +45,9 @@ enum class Operation : uint8_t {
   tree,
   glob,
   grep,
+  // not counted
+  sync,
+  read_dirs_below,
 };
 
 inline constexpr size_t kOperationCount = static_cast<size_t>(Operation::grep) + 1;
@@ -52,6 +55,8 @@ inline constexpr uint64_t kLatencySampling = 64;
 
 // Returns the name that upstream RAGFS uses in its statistics: "read", "tree_dir", ...
 std::string_view operation_name(Operation operation);
+// OperationStats accepts only these.
+constexpr bool is_counted(Operation operation) { return operation <= Operation::grep; }
 constexpr bool is_sampled(Operation operation) { return operation <= Operation::version; }
 
 struct OperationSnapshot {
@@ -83,7 +88,7 @@ class OperationStats {
   void record_latency(Operation operation, int64_t latency_ns) noexcept;
 
   OperationSnapshot snapshot(Operation operation) const;
-  // Returns one snapshot per Operation, in enum order.
+  // Returns one snapshot per counted Operation, in enum order.
   std::vector<OperationSnapshot> snapshot() const;
   uint64_t errors(ErrorCode code) const noexcept;
 

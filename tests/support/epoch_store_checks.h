@@ -27,7 +27,6 @@ inline RecordLogOptions node_options(std::shared_ptr<EpochStore> store, const st
 // The stores are clients of one backend that has no record yet. They race to create the record, and then to replace it.
 inline void check_concurrent_swaps(const std::vector<std::shared_ptr<EpochStore>>& stores) {
   EpochStore& first = *stores.front();
-  ASSERT_TRUE(first.has_epoch_record());
   std::vector<std::string> old_versions;
   for (int round = 0; round < 6; ++round) {
     const Result<StoredEpoch> before = first.read_epoch(in_a_minute());

@@ -14,6 +14,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/byte_range.h"
 
 namespace ragfs {
 
@@ -50,6 +51,7 @@ class FakeFileSystem : public FileSystem {
   }
 
   const FileSystemTraits& traits() const override { return traits_; }
+  FileSystemTraits& mutable_traits() { return traits_; }
 
   FlaggedResult<void> create(const Context&, PathView path) override {
     if (auto error = begin_call("create", path)) return std::unexpected(*error);
@@ -90,12 +92,14 @@ class FakeFileSystem : public FileSystem {
     if (offset >= data.size()) return Bytes();
     return Bytes::copy(data.substr(offset, size == 0 ? std::string_view::npos : size));
   }
-  Result<FileContent> read_file(const Context&, PathView path) override {
-    if (auto error = begin_call("read_file", path)) return std::unexpected(*error);
+  Result<FileContent> read_range(const Context&, PathView path, const ReadRange& range) override {
+    if (auto error = begin_call(range.is_whole() ? "read_file" : "read", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (auto error = check_file(path)) return std::unexpected(*error);
     const Node& node = nodes_.find(path.text())->second;
-    return FileContent{Bytes::copy(node.data), meta(node)};
+    if (auto same = check_expected_version(path, range, meta(node).version); !same)
+      return std::unexpected(same.error());
+    return FileContent{byte_range(Bytes::copy(node.data), range.offset, range.size), meta(node)};
   }
   Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override {

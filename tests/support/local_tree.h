@@ -14,7 +14,8 @@
 #include <set>
 #include <string>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/faulty_files.h"
 
 namespace ragfs {
@@ -41,7 +42,7 @@ class LocalTestTree : public ::testing::Test {
   }
   void open(LocalConfig config = {}, const Clock& clock = Clock::system_coarse()) {
     config.root_dir = root.string();
-    auto opened = LocalFileSystem::open(config, files, clock);
+    auto opened = as_file_system(LocalBackend::open(config, files, clock));
     ASSERT_TRUE(opened.has_value()) << opened.error().text();
     fs = std::move(*opened);
   }
@@ -91,7 +92,7 @@ class LocalTestTree : public ::testing::Test {
   FaultyFiles files;
   std::filesystem::path base;  // parent of `root`; holds files that must be outside the root
   std::filesystem::path root;
-  std::unique_ptr<LocalFileSystem> fs;
+  std::unique_ptr<FileSystemOf<LocalBackend>> fs;
 };
 
 }  // namespace ragfs

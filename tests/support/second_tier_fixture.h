@@ -36,7 +36,6 @@ class SecondTierTest : public testing::Test {
   SecondTierConfig config() const {
     return {
         .disks = {{.directory = directory_, .capacity_bytes = 16 << 20, .bucket_bytes = 1 << 20, .min_free_bytes = 0}},
-        .admit_all = true,
         .promote_hits = 0,
         .flush_ms = 1};
   }

@@ -78,8 +78,6 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
      "An equal version is not trusted if the file was modified less than 2 s before the fill."},
     {Rule::kInheritedListings, "inherited_listings",
      "A listing that may have missed a change is a miss, because directories have no version."},
-    {Rule::kInheritedDiscard, "inherited_discard",
-     "With `inherited: discard`, entries of other epochs are misses, whatever their version."},
     {Rule::kSharedVerifies, "shared_verifies",
      "With `shared: true`, every read compares the entry with the backend's version."},
     {Rule::kExpiryNotRearmed, "expiry_not_rearmed",

@@ -1,22 +1,24 @@
 // Tests specific to memfs: limits, buffer sharing and modification times.
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 
 #include <gtest/gtest.h>
 
 #include <thread>
 #include <vector>
 #include "ragfs/backends/mem/mem_node.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
 
-class MemFileSystemTest : public ::testing::Test {
+class MemBackendTest : public ::testing::Test {
  protected:
-  std::unique_ptr<MemFileSystem> open_fs(uint64_t capacity_bytes, uint64_t max_entries = 100) {
-    return MemFileSystem::open({.capacity_bytes = capacity_bytes, .max_entries = max_entries}, clock).value();
+  std::unique_ptr<FileSystemOf<MemBackend>> open_fs(uint64_t capacity_bytes, uint64_t max_entries = 100) {
+    return as_file_system(MemBackend::open({.capacity_bytes = capacity_bytes, .max_entries = max_entries}, clock))
+        .value();
   }
-  ErrorCode put(MemFileSystem& fs, std::string_view path, std::string_view data, WriteFlag flag = WriteFlag::create) {
+  ErrorCode put(FileSystem& fs, std::string_view path, std::string_view data, WriteFlag flag = WriteFlag::create) {
     auto written = fs.write(ctx, P(path), data, 0, flag);
     return written ? ErrorCode::cancelled : written.error().code;  // memfs never returns cancelled; see kOk
   }
@@ -25,28 +27,28 @@ class MemFileSystemTest : public ::testing::Test {
   ManualClock clock;
 };
 
-TEST_F(MemFileSystemTest, RejectsZeroLimits) {
-  EXPECT_EQ(MemFileSystem::open({.capacity_bytes = 0}).error().code, ErrorCode::config);
-  EXPECT_EQ(MemFileSystem::open({.max_entries = 0}).error().code, ErrorCode::config);
+TEST_F(MemBackendTest, RejectsZeroLimits) {
+  EXPECT_EQ(as_file_system(MemBackend::open({.capacity_bytes = 0})).error().code, ErrorCode::config);
+  EXPECT_EQ(as_file_system(MemBackend::open({.max_entries = 0})).error().code, ErrorCode::config);
 }
 
-TEST_F(MemFileSystemTest, WriteBeyondCapacityChangesNothing) {
+TEST_F(MemBackendTest, WriteBeyondCapacityChangesNothing) {
   auto fs = open_fs(10'000);
   ASSERT_EQ(put(*fs, "/f", std::string(5'000, 'a')), kOk);
-  const uint64_t used = fs->used_bytes();
+  const uint64_t used = fs->backend().used_bytes();
   EXPECT_EQ(put(*fs, "/g", std::string(5'000, 'b')), ErrorCode::full);
   EXPECT_EQ(put(*fs, "/g", std::string(50'000, 'b')), ErrorCode::full);
   EXPECT_EQ(put(*fs, "/f", std::string(5'000, 'b'), WriteFlag::append), ErrorCode::full);
   EXPECT_EQ(fs->truncate(ctx, P("/f"), 1ULL << 50).error().code, ErrorCode::full);
   EXPECT_EQ(fs->write(ctx, P("/f"), "x", 1ULL << 50, WriteFlag::none).error().code, ErrorCode::full);
   EXPECT_EQ(fs->copy(ctx, P("/f"), P("/g")).error().code, ErrorCode::full);
-  EXPECT_EQ(fs->used_bytes(), used);
+  EXPECT_EQ(fs->backend().used_bytes(), used);
   EXPECT_FALSE(*fs->exists(ctx, P("/g"))) << "a rejected write leaves no empty file";
   EXPECT_EQ(fs->read(ctx, P("/f"), 0, 0)->view(), std::string(5'000, 'a'));
   EXPECT_EQ(put(*fs, "/f", std::string(9'000, 'c')), kOk) << "the replaced content no longer counts";
 }
 
-TEST_F(MemFileSystemTest, LongerNameCountsAgainstTheCapacity) {
+TEST_F(MemBackendTest, LongerNameCountsAgainstTheCapacity) {
   auto fs = open_fs(mem_node_cost("a") + mem_node_cost("long"));
   ASSERT_EQ(put(*fs, "/a", ""), kOk);
   ASSERT_EQ(put(*fs, "/long", ""), kOk);
@@ -57,7 +59,7 @@ TEST_F(MemFileSystemTest, LongerNameCountsAgainstTheCapacity) {
   EXPECT_TRUE(fs->rename(ctx, P("/b"), P("/long")));
 }
 
-TEST_F(MemFileSystemTest, EnforcesMaxEntries) {
+TEST_F(MemBackendTest, EnforcesMaxEntries) {
   auto fs = open_fs(1 << 20, 3);
   ASSERT_TRUE(fs->mkdir(ctx, P("/d"), 0755));
   ASSERT_EQ(put(*fs, "/d/a", ""), kOk);
@@ -66,12 +68,12 @@ TEST_F(MemFileSystemTest, EnforcesMaxEntries) {
   EXPECT_EQ(fs->mkdir(ctx, P("/c"), 0755).error().code, ErrorCode::full);
   EXPECT_EQ(put(*fs, "/d/a", "replaced"), kOk);
   ASSERT_TRUE(fs->remove_all(ctx, P("/d")));
-  EXPECT_EQ(fs->used_entries(), 0U);
-  EXPECT_EQ(fs->used_bytes(), 0U);
+  EXPECT_EQ(fs->backend().used_entries(), 0U);
+  EXPECT_EQ(fs->backend().used_bytes(), 0U);
   EXPECT_EQ(put(*fs, "/c", ""), kOk);
 }
 
-TEST_F(MemFileSystemTest, UsageReturnsToZeroAfterEveryKindOfChange) {
+TEST_F(MemBackendTest, UsageReturnsToZeroAfterEveryKindOfChange) {
   auto fs = open_fs(1 << 20);
   ASSERT_TRUE(fs->ensure_parent_dirs(ctx, P("/a/b/f"), 0755));
   ASSERT_EQ(put(*fs, "/a/b/f", "12345"), kOk);
@@ -84,11 +86,11 @@ TEST_F(MemFileSystemTest, UsageReturnsToZeroAfterEveryKindOfChange) {
   ASSERT_TRUE(*fs->compare_and_write(ctx, P("/g"), fs->read(ctx, P("/g"), 0, 0)->view(), "z"));
   ASSERT_TRUE(*fs->compare_and_remove(ctx, P("/g"), "z"));
   ASSERT_TRUE(fs->remove_all(ctx, P("/")));
-  EXPECT_EQ(fs->used_bytes(), 0U);
-  EXPECT_EQ(fs->used_entries(), 0U);
+  EXPECT_EQ(fs->backend().used_bytes(), 0U);
+  EXPECT_EQ(fs->backend().used_entries(), 0U);
 }
 
-TEST_F(MemFileSystemTest, ReadersNeverSeeAppendedBytes) {
+TEST_F(MemBackendTest, ReadersNeverSeeAppendedBytes) {
   auto fs = open_fs(1 << 20);
   ASSERT_EQ(put(*fs, "/f", "one"), kOk);
   ASSERT_EQ(put(*fs, "/f", "two", WriteFlag::append), kOk);
@@ -101,7 +103,7 @@ TEST_F(MemFileSystemTest, ReadersNeverSeeAppendedBytes) {
   EXPECT_EQ(fs->read(ctx, P("/g"), 0, 0)->view(), "onetwo-second");
 }
 
-TEST_F(MemFileSystemTest, AppendIsAmortised) {
+TEST_F(MemBackendTest, AppendIsAmortised) {
   auto fs = open_fs(1ULL << 30);
   ASSERT_EQ(put(*fs, "/f", std::string(1 << 20, 'a')), kOk);
   ASSERT_EQ(put(*fs, "/f", "x", WriteFlag::append), kOk);  // allocates spare capacity
@@ -110,7 +112,7 @@ TEST_F(MemFileSystemTest, AppendIsAmortised) {
   EXPECT_EQ(fs->read(ctx, P("/f"), 0, 0)->data(), memory) << "an append moved the whole content";
 }
 
-TEST_F(MemFileSystemTest, TimesComeFromTheClock) {
+TEST_F(MemBackendTest, TimesComeFromTheClock) {
   auto fs = open_fs(1 << 20);
   clock.advance_ms(5);
   ASSERT_EQ(put(*fs, "/f", "x"), kOk);
@@ -123,7 +125,7 @@ TEST_F(MemFileSystemTest, TimesComeFromTheClock) {
   EXPECT_EQ(fs->stat(ctx, P("/"))->mtime_ns, clock.wall_ns());
 }
 
-TEST_F(MemFileSystemTest, ConcurrentReadsAndAppendsAreConsistent) {
+TEST_F(MemBackendTest, ConcurrentReadsAndAppendsAreConsistent) {
   auto fs = open_fs(1ULL << 30);
   ASSERT_EQ(put(*fs, "/f", "0"), kOk);
   std::vector<std::thread> threads;
@@ -145,16 +147,16 @@ TEST_F(MemFileSystemTest, ConcurrentReadsAndAppendsAreConsistent) {
   EXPECT_EQ(fs->stat(ctx, P("/f"))->size, 4'001U);
 }
 
-TEST_F(MemFileSystemTest, CopyCountsContentAndNewNodesTogether) {
+TEST_F(MemBackendTest, CopyCountsContentAndNewNodesTogether) {
   const uint64_t node_bytes = mem_node_cost("f");
   const uint64_t capacity = 2 * (5'000 + node_bytes);
   auto fs = open_fs(capacity);
   ASSERT_EQ(put(*fs, "/f", std::string(5'000, 'a')), kOk);
   EXPECT_FALSE(fs->copy(ctx, P("/f"), P("/gg"))) << "one byte too many";
   EXPECT_FALSE(fs->copy(ctx, P("/f"), P("/d/g"))) << "the parent does not fit";
-  EXPECT_EQ(fs->used_bytes(), 5'000 + node_bytes);
+  EXPECT_EQ(fs->backend().used_bytes(), 5'000 + node_bytes);
   EXPECT_TRUE(fs->copy(ctx, P("/f"), P("/g")));
-  EXPECT_EQ(fs->used_bytes(), capacity);
+  EXPECT_EQ(fs->backend().used_bytes(), capacity);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// MemFileSystem (memfs): a directory tree in process memory, for temporary mounts and for tests.
+// MemBackend (memfs): a directory tree in process memory, for temporary mounts and for tests.
 //
 // Reads return the file's buffer without copying. File versions come from a counter and are never reused.
 //
@@ -11,66 +11,58 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/backend.h"
 #include "ragfs/backends/mem/mem_config.h"
 #include "ragfs/backends/mem/mem_node.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clock.h"
-#include "ragfs/file_system.h"
 
 namespace ragfs {
 
-class MemFileSystem final : public FileSystem {
+class MemBackend final : public Backend {
  public:
-  // Creates an empty tree with a random identity. `clock` provides modification times and must outlive the file system.
+  // Creates an empty tree with a random identity. `clock` provides modification times and must outlive the backend.
   // Errors: config.
-  static Result<std::unique_ptr<MemFileSystem>> open(const MemConfig& config, const Clock& clock = Clock::system());
+  static Result<std::unique_ptr<MemBackend>> open(const MemConfig& config, const Clock& clock = Clock::system());
 
-  const FileSystemTraits& traits() const override { return traits_; }
-
-  FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
-
-  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
-  Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  Result<FileStatus> stat(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override;
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
 
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
-  Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  Result<bool> exists(const Context& ctx, PathView path) override;
-  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
-
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
-  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
-  Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
+                                       std::optional<std::string_view> replacement) override;
+  FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
   // Current usage, as counted against the limits in MemConfig.
   uint64_t used_bytes() const { return used_bytes_.load(std::memory_order_relaxed); }
   uint64_t used_entries() const { return used_entries_.load(std::memory_order_relaxed); }
 
  private:
-  MemFileSystem(const MemConfig& config, const Clock& clock);
+  MemBackend(const MemConfig& config, const Clock& clock);
+
+  Result<void> truncate(PathView path, uint64_t size);
+  Result<void> touch(PathView path);
+  Result<void> chmod(PathView path, uint32_t mode);
+  // The copy shares the buffer.
+  Result<WriteResult> copy(PathView from, PathView to);
 
   // Errors: not_found, is_a_directory.
   Result<MemNode*> find_file(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
   // Creates a child of `parent` and adds it to the usage. Errors: full.
   Result<MemNode*> add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) RAGFS_REQUIRES(lock_);
-  // Implements create() and mkdir(). Takes the lock.
-  Result<void> create_node(PathView path, bool is_dir, uint32_t mode);
   // Errors: those of mem_find_parent(), is_a_directory, full.
   Result<MemNode*> find_or_add_file(PathView path) RAGFS_REQUIRES(lock_);
   // Creates the missing ancestors of `path`. Errors: not_a_directory, full.
   Result<void> add_parents(PathView path, uint32_t mode) RAGFS_REQUIRES(lock_);
-  // Unlinks `path` from its parent. The caller passes the node to destroy() after releasing the lock.
+  // Unlinks `path` from its parent. The caller passes the node to destroy() (a subtree: after unlocking).
   std::unique_ptr<MemNode> detach(PathView path) RAGFS_REQUIRES(lock_);
   // Frees a detached subtree and subtracts it from the usage.
   void destroy(std::string_view name, std::unique_ptr<MemNode> node);
@@ -87,7 +79,6 @@ class MemFileSystem final : public FileSystem {
 
   const MemConfig config_;
   const Clock& clock_;
-  FileSystemTraits traits_;
   std::atomic<uint64_t> used_bytes_{0};    // increased only under lock_; destroy() decreases it without the lock
   std::atomic<uint64_t> used_entries_{0};  // likewise
   mutable SharedMutex lock_;

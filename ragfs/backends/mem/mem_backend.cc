@@ -1,4 +1,4 @@
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 
 #include <fmt/format.h>
 
@@ -6,6 +6,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 #include "ragfs/fs/byte_range.h"
+#include "ragfs/fs/default_calls.h"
 
 namespace ragfs {
 namespace {
@@ -30,12 +31,12 @@ Result<void> MemConfig::validate() const {
   return {};
 }
 
-Result<std::unique_ptr<MemFileSystem>> MemFileSystem::open(const MemConfig& config, const Clock& clock) {
+Result<std::unique_ptr<MemBackend>> MemBackend::open(const MemConfig& config, const Clock& clock) {
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  return std::unique_ptr<MemFileSystem>(new MemFileSystem(config, clock));
+  return std::unique_ptr<MemBackend>(new MemBackend(config, clock));
 }
 
-MemFileSystem::MemFileSystem(const MemConfig& config, const Clock& clock)
+MemBackend::MemBackend(const MemConfig& config, const Clock& clock)
     : config_(config), clock_(clock), root_(std::make_unique<MemNode>()) {
   traits_.type = "memfs";
   traits_.process_local = true;
@@ -47,15 +48,15 @@ MemFileSystem::MemFileSystem(const MemConfig& config, const Clock& clock)
   root_->mtime_ns = clock_.wall_ns();
 }
 
-Result<MemNode*> MemFileSystem::find_file(PathView path) const {
+Result<MemNode*> MemBackend::find_file(PathView path) const {
   MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   if (node->is_dir) return fail_at(ErrorCode::is_a_directory, path);
   return node;
 }
 
-Result<void> MemFileSystem::check_capacity(uint64_t old_bytes, uint64_t new_bytes, uint64_t new_entries,
-                                           PathView path) const {
+Result<void> MemBackend::check_capacity(uint64_t old_bytes, uint64_t new_bytes, uint64_t new_entries,
+                                        PathView path) const {
   const uint64_t used = used_bytes_.load(std::memory_order_relaxed);
   const bool bytes_fit = new_bytes <= old_bytes || (new_bytes - old_bytes <= config_.capacity_bytes &&
                                                     used <= config_.capacity_bytes - (new_bytes - old_bytes));
@@ -70,19 +71,19 @@ Result<void> MemFileSystem::check_capacity(uint64_t old_bytes, uint64_t new_byte
   return {};
 }
 
-void MemFileSystem::touch_node(MemNode& node) {
+void MemBackend::touch_node(MemNode& node) {
   node.mtime_ns = clock_.wall_ns();
   node.version = ++last_version_;
 }
 
-void MemFileSystem::set_content(MemNode& node, MemContent content) {
+void MemBackend::set_content(MemNode& node, MemContent content) {
   used_bytes_ += content.size();
   used_bytes_ -= node.content.size();
   node.content = std::move(content);
   touch_node(node);
 }
 
-Result<MemNode*> MemFileSystem::add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) {
+Result<MemNode*> MemBackend::add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) {
   const uint64_t cost = mem_node_cost(path.name());
   if (auto fits = check_capacity(0, cost, 1, path); !fits) return std::unexpected(std::move(fits.error()));
   auto node = std::make_unique<MemNode>();
@@ -95,16 +96,7 @@ Result<MemNode*> MemFileSystem::add_child(MemNode& parent, PathView path, bool i
   return parent.children.emplace(std::string(path.name()), std::move(node)).first->second.get();
 }
 
-Result<void> MemFileSystem::create_node(PathView path, bool is_dir, uint32_t mode) {
-  const ForkSafeWriterLock lock(lock_);
-  if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
-  auto parent = mem_find_parent(*root_, path);
-  if (!parent) return std::unexpected(std::move(parent.error()));
-  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  return drop_value(add_child(**parent, path, is_dir, mode));
-}
-
-Result<MemNode*> MemFileSystem::find_or_add_file(PathView path) {
+Result<MemNode*> MemBackend::find_or_add_file(PathView path) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   auto parent = mem_find_parent(*root_, path);
   if (!parent) return parent;
@@ -115,7 +107,7 @@ Result<MemNode*> MemFileSystem::find_or_add_file(PathView path) {
   return add_child(**parent, path, false, kDefaultFileMode);
 }
 
-Result<void> MemFileSystem::add_parents(PathView path, uint32_t mode) {
+Result<void> MemBackend::add_parents(PathView path, uint32_t mode) {
   MemNode* node = root_.get();
   const std::string_view text = path.parent().text();
   for (size_t start = 1; start < text.size();) {
@@ -134,7 +126,7 @@ Result<void> MemFileSystem::add_parents(PathView path, uint32_t mode) {
   return {};
 }
 
-std::unique_ptr<MemNode> MemFileSystem::detach(PathView path) {
+std::unique_ptr<MemNode> MemBackend::detach(PathView path) {
   MemNode* parent = mem_find(*root_, path.parent());
   const auto found = parent->children.find(path.name());
   std::unique_ptr<MemNode> node = std::move(found->second);
@@ -143,14 +135,14 @@ std::unique_ptr<MemNode> MemFileSystem::detach(PathView path) {
   return node;
 }
 
-void MemFileSystem::destroy(std::string_view name, std::unique_ptr<MemNode> node) {
+void MemBackend::destroy(std::string_view name, std::unique_ptr<MemNode> node) {
   if (node == nullptr) return;
   const MemUsage usage = mem_usage(name, *node);
   used_bytes_ -= usage.bytes;
   used_entries_ -= usage.entries;
 }
 
-Result<std::unique_ptr<MemNode>> MemFileSystem::move_node(PathView from, PathView to) {
+Result<std::unique_ptr<MemNode>> MemBackend::move_node(PathView from, PathView to) {
   if (mem_find(*root_, to) == nullptr) {  // otherwise the new name is already counted
     auto fits = check_capacity(mem_node_cost(from.name()), mem_node_cost(to.name()), 0, to);
     if (!fits) return std::unexpected(std::move(fits.error()));
@@ -165,7 +157,7 @@ Result<std::unique_ptr<MemNode>> MemFileSystem::move_node(PathView from, PathVie
   return source;
 }
 
-Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string_view data, uint64_t start) {
+Result<void> MemBackend::write_part(PathView path, MemNode& node, std::string_view data, uint64_t start) {
   if (start > UINT64_MAX - data.size()) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
   }
@@ -178,20 +170,21 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
   return {};
 }
 
-FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
-  return create_node(path, /*is_dir=*/false, kDefaultFileMode);
+FlaggedResult<void> MemBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+  const ForkSafeWriterLock lock(lock_);
+  if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
+  auto parent = mem_find_parent(*root_, path);
+  if (!parent) return std::unexpected(std::move(parent.error()));
+  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
+  return drop_value(add_child(**parent, path, /*is_dir=*/true, mode));
 }
 
-FlaggedResult<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
-  return create_node(path, /*is_dir=*/true, mode);
-}
-
-FlaggedResult<void> MemFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> MemBackend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const ForkSafeWriterLock lock(lock_);
   return add_parents(path, mode);
 }
 
-FlaggedResult<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemBackend::remove(const Context& /*ctx*/, PathView path) {
   std::unique_ptr<MemNode> removed;
   {
     const ForkSafeWriterLock lock(lock_);
@@ -205,7 +198,7 @@ FlaggedResult<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path)
   return {};
 }
 
-FlaggedResult<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemBackend::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) {
     MemNode::Children removed;
     {
@@ -226,27 +219,16 @@ FlaggedResult<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView p
   return {};
 }
 
-Result<Bytes> MemFileSystem::read(const Context& /*ctx*/, PathView path, uint64_t offset, uint64_t size) {
+Result<FileContent> MemBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
-  return byte_range((*node)->content.read(0, 0), offset, size);
+  return FileContent{byte_range((*node)->content.read(0, 0), range.offset, range.size), (*node)->meta()};
 }
 
-Result<FileContent> MemFileSystem::read_file(const Context& /*ctx*/, PathView path) {
-  const ForkSafeReaderLock lock(lock_);
-  auto node = find_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  return FileContent{.data = (*node)->content.read(0, 0), .meta = (*node)->meta()};
-}
-
-Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
-                                         WriteFlag flag) {
+Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
+                                      WriteFlag flag) {
   const bool whole_file = flag != WriteFlag::append && flag != WriteFlag::none;
-  if (whole_file && offset != 0) {
-    return fail(ErrorCode::invalid_operation,
-                fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
-  }
   if (data.size() > config_.capacity_bytes) {  // avoids a pointless copy; the exact check follows under the lock
     return fail(ErrorCode::full, fmt::format("{}: {} bytes exceed memfs capacity_bytes", path.text(), data.size()));
   }
@@ -278,37 +260,34 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
   return WriteResult{.bytes = data.size(), .meta = (*node)->meta()};
 }
 
-FlaggedResult<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                                     std::string_view replacement) {
-  MemContent new_content;
-  if (!new_content.assign(replacement)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
+FlaggedResult<bool> MemBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
+                                                 std::optional<std::string_view> replacement) {
+  MemContent content;
+  if (replacement && !content.assign(*replacement)) {
+    return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
+  }
+  MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node && node.error().code == ErrorCode::not_found) return false;
   if (!node) return std::unexpected(std::move(node.error()));
-  if ((*node)->content.view() != expected) return false;
-  auto fits = check_capacity((*node)->content.size(), replacement.size(), 0, path);
-  if (!fits) return std::unexpected(std::move(fits.error()));
-  set_content(**node, std::move(new_content));
-  return true;
-}
-
-FlaggedResult<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path,
-                                                      std::string_view expected) {
-  std::unique_ptr<MemNode> removed;
-  {
-    const ForkSafeWriterLock lock(lock_);
-    auto node = find_file(path);
-    if (!node && node.error().code == ErrorCode::not_found) return false;
-    if (!node) return std::unexpected(std::move(node.error()));
-    if ((*node)->content.view() != expected) return false;
-    removed = detach(path);
+  old = (*node)->content;
+  if (old.view() != expected) return false;
+  if (auto fits = check_capacity(old.size(), content.size(), 0, path); !fits) return std::unexpected(fits.error());
+  if (replacement) {
+    set_content(**node, std::move(content));
+  } else {
+    destroy(path.name(), detach(path));
   }
-  destroy(path.name(), std::move(removed));
   return true;
 }
 
-FlaggedResult<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
+FlaggedResult<void> MemBackend::set_attributes(const Context& /*ctx*/, PathView path, const AttributeChange& change) {
+  if (change.size) return truncate(path, *change.size);
+  return change.mode ? chmod(path, *change.mode) : touch(path);
+}
+
+Result<void> MemBackend::truncate(PathView path, uint64_t size) {
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
@@ -321,7 +300,7 @@ FlaggedResult<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView pat
   return {};
 }
 
-FlaggedResult<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
+Result<void> MemBackend::touch(PathView path) {
   const ForkSafeWriterLock lock(lock_);
   auto node = find_or_add_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
@@ -329,7 +308,7 @@ FlaggedResult<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) 
   return {};
 }
 
-FlaggedResult<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_t mode) {
+Result<void> MemBackend::chmod(PathView path, uint32_t mode) {
   const ForkSafeWriterLock lock(lock_);
   MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
@@ -338,7 +317,7 @@ FlaggedResult<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, 
   return {};
 }
 
-FlaggedResult<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MemBackend::read_dir(const Context& ctx, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
@@ -350,31 +329,22 @@ FlaggedResult<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& ctx,
   return entries;
 }
 
-Result<FileInfo> MemFileSystem::stat(const Context& /*ctx*/, PathView path) {
+Result<FileStatus> MemBackend::stat(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
-  return node->info(path.is_root() ? std::string_view("/") : path.name());
+  return FileStatus{node->info(path.is_root() ? "/" : path.name()), node->is_dir ? "" : node->meta().version};
 }
 
-Result<bool> MemFileSystem::exists(const Context& /*ctx*/, PathView path) {
-  const ForkSafeReaderLock lock(lock_);
-  return mem_find(*root_, path) != nullptr;
-}
-
-FlaggedResult<std::string> MemFileSystem::version(const Context& /*ctx*/, PathView path) {
-  const ForkSafeReaderLock lock(lock_);
-  auto node = find_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  return (*node)->meta().version;
-}
-
-FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
+FlaggedResult<void> MemBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed) {
   std::unique_ptr<MemNode> replaced;
   {
     const ForkSafeWriterLock lock(lock_);
     const MemNode* source = mem_find(*root_, from);
     if (source == nullptr) return fail_at(ErrorCode::not_found, from);
+    if (source->is_dir && allowed == RenameSource::file) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
+    }
     if (from == to) return {};
     if (source->is_dir && to.is_within(from)) {
       return fail(ErrorCode::invalid_operation,
@@ -383,8 +353,7 @@ FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from,
     if (!to.is_root()) {
       if (auto parent = mem_find_parent(*root_, to); !parent) return std::unexpected(std::move(parent.error()));
     }
-    auto allowed = check_rename_target(from, to, *source, mem_find(*root_, to));
-    if (!allowed) return allowed;
+    if (auto valid = check_rename_target(from, to, *source, mem_find(*root_, to)); !valid) return valid;
     if (to.text().size() > from.text().size() &&
         to.text().size() + mem_usage("", *source).longest_path_bytes > kMaxPathBytes) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
@@ -397,29 +366,11 @@ FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from,
   return {};
 }
 
-FlaggedResult<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from, PathView to) {
-  std::unique_ptr<MemNode> replaced;
-  {
-    const ForkSafeWriterLock lock(lock_);
-    const MemNode* source = mem_find(*root_, from);
-    if (source == nullptr) return fail_at(ErrorCode::not_found, from);
-    if (source->is_dir) {
-      return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
-    }
-    if (from == to) return {};
-    if (to.is_root()) return fail_at(ErrorCode::is_a_directory, to);
-    if (auto parent = mem_find_parent(*root_, to); !parent) return std::unexpected(std::move(parent.error()));
-    const MemNode* target = mem_find(*root_, to);
-    if (target != nullptr && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-    auto moved = move_node(from, to);
-    if (!moved) return std::unexpected(std::move(moved.error()));
-    replaced = *std::move(moved);
-  }
-  destroy(to.name(), std::move(replaced));
-  return {};
+std::vector<Result<WriteResult>> MemBackend::copy_many(const Context& /*ctx*/, std::span<const CopyItem> items) {
+  return one_by_one<WriteResult>(items, [this](const CopyItem& item) { return copy(item.from, item.to); });
 }
 
-Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, PathView to) {
+Result<WriteResult> MemBackend::copy(PathView from, PathView to) {
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   auto source = find_file(from);

@@ -1,0 +1,231 @@
+#include "ragfs/fs/backend_file_system.h"
+
+#include <fmt/format.h>
+
+#include <exception>
+
+#include "ragfs/base/drop_value.h"
+#include "ragfs/clock.h"
+
+namespace ragfs {
+namespace {
+
+// Describes the exception that is being handled. It has lost the call's ResultFlags, so the error has every flag that
+// this backend can set.
+std::unexpected<Error> current_exception_error(const FileSystemTraits& traits, std::string_view subject) {
+  Error error{.code = ErrorCode::internal,
+              .flags = {.aliased = traits.symlinks, .outcome_unknown = traits.late_apply_bound_ms > 0}};
+  try {
+    std::rethrow_exception(std::current_exception());
+  } catch (const std::exception& exception) {
+    error.message = fmt::format("{}: the backend threw an exception: {}", subject, exception.what());
+  } catch (...) {
+    error.message = fmt::format("{}: the backend threw an unknown exception", subject);
+  }
+  return std::unexpected(std::move(error));
+}
+
+template <typename Call>
+auto catch_exceptions(const Backend& backend, PathView path, const Call& call) -> decltype(call()) {
+  try {
+    return call();
+  } catch (...) {
+    return current_exception_error(backend.traits(), path.text());
+  }
+}
+
+}  // namespace
+
+BackendFileSystem::BackendFileSystem(std::shared_ptr<Backend> backend, SlowCalls slow_calls)
+    : backend_(std::move(backend)), slow_calls_(std::move(slow_calls)) {}
+
+template <typename Call>
+auto BackendFileSystem::run(Operation operation, PathView path, const Call& call) {
+  if (is_counted(operation)) stats_.record_batch(operation, 1);
+  if (slow_calls_.threshold_ns == 0) return catch_exceptions(*backend_, path, call);
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  auto result = catch_exceptions(*backend_, path, call);
+  const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  if (elapsed_ns >= slow_calls_.threshold_ns) {
+    slow_calls_.on_slow_call(operation_name(operation), path, elapsed_ns,
+                             result.has_value() ? nullptr : &result.error());
+  }
+  return result;
+}
+
+template <typename Call>
+auto BackendFileSystem::run_batch(Operation operation, size_t count, const Call& call) {
+  using Results = decltype(call());
+  stats_.record_batch(operation, count);
+  try {
+    return call();
+  } catch (...) {
+    return Results(count, typename Results::value_type(current_exception_error(traits(), operation_name(operation))));
+  }
+}
+
+// Reads.
+
+Result<Bytes> BackendFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  Result<FileContent> content = read_range(ctx, path, {.offset = offset, .size = size, .data_only = true});
+  if (!content) return std::unexpected(std::move(content.error()));
+  return std::move(content->data);
+}
+
+Result<FileContent> BackendFileSystem::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  Result<FileContent> content = run(Operation::read, path, [&] { return backend_->read(ctx, path, range); });
+  if (!content) return content;
+  if (Result<void> same = check_expected_version(path, range, content->meta.version); !same) {
+    content = std::unexpected(std::move(same.error()));
+  }
+  return content;
+}
+
+FlaggedResult<std::vector<FileInfo>> BackendFileSystem::read_dir(const Context& ctx, PathView path) {
+  return run(Operation::read_dir, path, [&] { return backend_->read_dir(ctx, path); });
+}
+
+Result<FileInfo> BackendFileSystem::stat(const Context& ctx, PathView path) {
+  Result<FileStatus> status = run(Operation::stat, path, [&] { return backend_->stat(ctx, path); });
+  if (!status) return std::unexpected(std::move(status.error()));
+  return std::move(status->info);
+}
+
+FlaggedResult<std::string> BackendFileSystem::version(const Context& ctx, PathView path) {
+  Result<FileStatus> status = run(Operation::version, path, [&] { return backend_->stat(ctx, path); });
+  if (!status) return std::unexpected(std::move(status.error()));
+  FlaggedResult<std::string> result = std::move(status->version);
+  if (status->info.is_dir()) result = fail_at(ErrorCode::is_a_directory, path);
+  add_flags(result, flags_of(status));
+  return result;
+}
+
+bool BackendFileSystem::proves_content(std::string_view version, std::string_view data) const {
+  const auto& proves = backend_->services().proves_content;
+  return proves && proves(version, data);
+}
+
+Result<Path> BackendFileSystem::resolve(const Context& ctx, PathView path) {
+  return run(Operation::resolve, path, [&] { return backend_->resolve(ctx, path); });
+}
+
+// Mutations.
+
+FlaggedResult<void> BackendFileSystem::create(const Context& ctx, PathView path) {
+  if (traits().control) return touch(ctx, path);  // even an empty write would be a command
+  const Result<WriteResult> written =
+      run(Operation::create, path, [&] { return backend_->write(ctx, path, "", 0, WriteFlag::create_new); });
+  FlaggedResult<void> result = drop_value(written);
+  add_flags(result, flags_of(written));
+  return result;
+}
+
+FlaggedResult<void> BackendFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return run(Operation::mkdir, path, [&] { return backend_->mkdir(ctx, path, mode); });
+}
+
+FlaggedResult<void> BackendFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  return run(Operation::ensure_parent_dirs, path, [&] { return backend_->ensure_parent_dirs(ctx, path, mode); });
+}
+
+FlaggedResult<void> BackendFileSystem::remove(const Context& ctx, PathView path) {
+  return run(Operation::remove, path, [&] { return backend_->remove(ctx, path); });
+}
+
+FlaggedResult<void> BackendFileSystem::remove_all(const Context& ctx, PathView path) {
+  return run(Operation::remove_all, path, [&] { return backend_->remove_all(ctx, path); });
+}
+
+Result<WriteResult> BackendFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                             WriteFlag flag) {
+  if (offset != 0 && flag != WriteFlag::none && flag != WriteFlag::append && !traits().control) {
+    return fail(ErrorCode::invalid_operation,
+                fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
+  }
+  return run(Operation::write, path, [&] { return backend_->write(ctx, path, data, offset, flag); });
+}
+
+Result<WriteResult> BackendFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                                  WriteFlag flag) {
+  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
+  return run(Operation::write, path, [&] { return backend_->write_from(ctx, path, source, flag); });
+}
+
+FlaggedResult<bool> BackendFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                         std::string_view replacement) {
+  return run(Operation::compare_and_write, path,
+             [&] { return backend_->compare_and_swap(ctx, path, expected, replacement); });
+}
+
+FlaggedResult<bool> BackendFileSystem::compare_and_remove(const Context& ctx, PathView path,
+                                                          std::string_view expected) {
+  return run(Operation::compare_and_remove, path,
+             [&] { return backend_->compare_and_swap(ctx, path, expected, std::nullopt); });
+}
+
+FlaggedResult<void> BackendFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+  return run(Operation::truncate, path, [&] { return backend_->set_attributes(ctx, path, {.size = size}); });
+}
+
+FlaggedResult<void> BackendFileSystem::touch(const Context& ctx, PathView path) {
+  return run(Operation::touch, path, [&] { return backend_->set_attributes(ctx, path, {.touch = true}); });
+}
+
+FlaggedResult<void> BackendFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  return run(Operation::chmod, path, [&] { return backend_->set_attributes(ctx, path, {.mode = mode}); });
+}
+
+Result<void> BackendFileSystem::sync(const Context& ctx, PathView path) {
+  return run(Operation::sync, path, [&] { return backend_->sync(ctx, path); });
+}
+
+FlaggedResult<void> BackendFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+  return run(Operation::rename, from, [&] { return backend_->rename(ctx, from, to, RenameSource::any); });
+}
+
+FlaggedResult<void> BackendFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+  auto result = run(Operation::replace, from, [&] { return backend_->rename(ctx, from, to, RenameSource::file); });
+  if (!result && result.error().code == ErrorCode::directory_not_empty) {  // `to` is an ancestor of the file
+    result.error().code = ErrorCode::is_a_directory;
+    result.error().sys_errno = 0;
+  }
+  return result;
+}
+
+Result<WriteResult> BackendFileSystem::copy(const Context& ctx, PathView from, PathView to) {
+  const CopyItem item(from, to);
+  return run(Operation::copy, from, [&] { return std::move(backend_->copy_many(ctx, {&item, 1}).at(0)); });
+}
+
+// Batches.
+
+std::vector<Result<Bytes>> BackendFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
+  return run_batch(Operation::read, paths.size(), [&] { return backend_->read_many(ctx, paths); });
+}
+
+std::vector<Result<FileInfo>> BackendFileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
+  return run_batch(Operation::stat, paths.size(), [&] { return backend_->stat_many(ctx, paths); });
+}
+
+std::vector<Result<std::vector<FileInfo>>> BackendFileSystem::read_dir_many(const Context& ctx,
+                                                                            std::span<const PathView> paths) {
+  return run_batch(Operation::read_dir, paths.size(), [&] { return backend_->read_dir_many(ctx, paths); });
+}
+
+FlaggedResult<std::vector<DirectoryListing>> BackendFileSystem::read_dirs_below(const Context& ctx, PathView path,
+                                                                                size_t max_requests) {
+  return run(Operation::read_dirs_below, path, [&] { return backend_->read_dirs_below(ctx, path, max_requests); });
+}
+
+std::vector<Result<WriteResult>> BackendFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  if (auto distinct = check_distinct(items); !distinct) {
+    return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
+  }
+  return run_batch(Operation::write, items.size(), [&] { return backend_->write_many(ctx, items); });
+}
+
+std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  return run_batch(Operation::copy, items.size(), [&] { return backend_->copy_many(ctx, items); });
+}
+
+}  // namespace ragfs
