@@ -1,4 +1,6 @@
-// FileSystemWrapper: base class of file systems that add behaviour to another one. Forwards every call unchanged.
+// Base classes of file systems that add behaviour to another one. They forward every call unchanged. To change a few
+// calls, derive from FileSystemWrapper and override them. To run the same code around all calls, derive from
+// ForwardingFileSystem and replace its hooks.
 //
 // Batch and compound calls (read_many, copy, grep, ...) are forwarded too, so they do not pass through a subclass's
 // read() or write(). A subclass that transforms or intercepts those must also override the calls built on them. Such an
@@ -10,117 +12,180 @@
 #include <utility>
 
 #include "ragfs/file_system.h"
+#include "ragfs/fs/operation_stats.h"
 
 namespace ragfs {
 
-class FileSystemWrapper : public FileSystem {
+constexpr Operation operation_of(ReadCall call) {
+  if (call == ReadCall::read) return Operation::read;
+  if (call == ReadCall::stat) return Operation::stat;
+  return call == ReadCall::read_dir ? Operation::read_dir : Operation::tree;
+}
+
+template <typename Derived>
+class ForwardingFileSystem : public FileSystem {
  public:
-  explicit FileSystemWrapper(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)) {}
+  explicit ForwardingFileSystem(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)) {}
 
   FileSystem& inner() const { return *inner_; }
 
   const FileSystemTraits& traits() const override { return inner_->traits(); }
-  FlaggedResult<void> create(const Context& ctx, PathView path) override { return inner_->create(ctx, path); }
+  FlaggedResult<void> create(const Context& ctx, PathView path) override {
+    return self().forward(Operation::create, ctx, [&](FileSystem& fs) { return fs.create(ctx, path); });
+  }
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return inner_->mkdir(ctx, path, mode);
+    return self().forward(Operation::mkdir, ctx, [&](FileSystem& fs) { return fs.mkdir(ctx, path, mode); });
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
-    return inner_->ensure_parent_dirs(ctx, path, mode);
+    return self().forward(Operation::ensure_parent_dirs, ctx,
+                          [&](FileSystem& fs) { return fs.ensure_parent_dirs(ctx, path, mode); });
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override { return inner_->remove(ctx, path); }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override { return inner_->remove_all(ctx, path); }
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
+    return self().forward(Operation::remove, ctx, [&](FileSystem& fs) { return fs.remove(ctx, path); });
+  }
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+    return self().forward(Operation::remove_all, ctx, [&](FileSystem& fs) { return fs.remove_all(ctx, path); });
+  }
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
-    return inner_->read(ctx, path, offset, size);
+    return self().forward(Operation::read, ctx, [&](FileSystem& fs) { return fs.read(ctx, path, offset, size); });
   }
-  std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return inner_->try_read(ctx, path); }
-  Result<FileContent> read_file(const Context& ctx, PathView path) override { return inner_->read_file(ctx, path); }
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override {
+    return self().try_forward(Operation::read, [&](FileSystem& fs) { return fs.try_read(ctx, path); });
+  }
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    return self().forward(Operation::read, ctx, [&](FileSystem& fs) { return fs.read_range(ctx, path, range); });
+  }
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override {
-    return inner_->write(ctx, path, data, offset, flag);
+    return self().forward(Operation::write, ctx,
+                          [&](FileSystem& fs) { return fs.write(ctx, path, data, offset, flag); });
   }
   Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
-    return inner_->write_from(ctx, path, source, flag);
+    return self().forward(Operation::write, ctx,
+                          [&](FileSystem& fs) { return fs.write_from(ctx, path, source, flag); });
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                         std::string_view replacement) override {
-    return inner_->compare_and_write(ctx, path, expected, replacement);
+    return self().forward(Operation::compare_and_write, ctx,
+                          [&](FileSystem& fs) { return fs.compare_and_write(ctx, path, expected, replacement); });
   }
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return inner_->compare_and_remove(ctx, path, expected);
+    return self().forward(Operation::compare_and_remove, ctx,
+                          [&](FileSystem& fs) { return fs.compare_and_remove(ctx, path, expected); });
   }
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return inner_->truncate(ctx, path, size);
+    return self().forward(Operation::truncate, ctx, [&](FileSystem& fs) { return fs.truncate(ctx, path, size); });
   }
-  FlaggedResult<void> touch(const Context& ctx, PathView path) override { return inner_->touch(ctx, path); }
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override {
+    return self().forward(Operation::touch, ctx, [&](FileSystem& fs) { return fs.touch(ctx, path); });
+  }
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
-    return inner_->chmod(ctx, path, mode);
+    return self().forward(Operation::chmod, ctx, [&](FileSystem& fs) { return fs.chmod(ctx, path, mode); });
   }
-  Result<void> sync(const Context& ctx, PathView path) override { return inner_->sync(ctx, path); }
+  Result<void> sync(const Context& ctx, PathView path) override {
+    return self().forward(Operation::sync, ctx, [&](FileSystem& fs) { return fs.sync(ctx, path); });
+  }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return inner_->read_dir(ctx, path);
+    return self().forward(Operation::read_dir, ctx, [&](FileSystem& fs) { return fs.read_dir(ctx, path); });
   }
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {
-    return inner_->read_internal_dir(ctx, path);
+    return self().forward(Operation::read_internal_dir, ctx,
+                          [&](FileSystem& fs) { return fs.read_internal_dir(ctx, path); });
   }
-  Result<FileInfo> stat(const Context& ctx, PathView path) override { return inner_->stat(ctx, path); }
+  Result<FileInfo> stat(const Context& ctx, PathView path) override {
+    return self().forward(Operation::stat, ctx, [&](FileSystem& fs) { return fs.stat(ctx, path); });
+  }
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return inner_->try_read_dir(ctx, path, max_entries);
+    return self().try_forward(Operation::read_dir,
+                              [&](FileSystem& fs) { return fs.try_read_dir(ctx, path, max_entries); });
   }
-  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return inner_->try_stat(ctx, path); }
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
+    return self().try_forward(Operation::stat, [&](FileSystem& fs) { return fs.try_stat(ctx, path); });
+  }
   bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
-    return inner_->try_not_found(ctx, path, call);
+    return self().try_forward(operation_of(call), [&](FileSystem& fs) { return fs.try_not_found(ctx, path, call); });
   }
-  Result<bool> exists(const Context& ctx, PathView path) override { return inner_->exists(ctx, path); }
+  Result<bool> exists(const Context& ctx, PathView path) override {
+    return self().forward(Operation::exists, ctx, [&](FileSystem& fs) { return fs.exists(ctx, path); });
+  }
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
-    return inner_->read_many(ctx, paths);
+    return self().forward_batch(Operation::read, ctx, paths.size(),
+                                [&](FileSystem& fs) { return fs.read_many(ctx, paths); });
   }
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override {
-    return inner_->stat_many(ctx, paths);
+    return self().forward_batch(Operation::stat, ctx, paths.size(),
+                                [&](FileSystem& fs) { return fs.stat_many(ctx, paths); });
   }
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override {
-    return inner_->read_dir_many(ctx, paths);
+    return self().forward_batch(Operation::read_dir, ctx, paths.size(),
+                                [&](FileSystem& fs) { return fs.read_dir_many(ctx, paths); });
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                size_t max_requests) override {
-    return inner_->read_dirs_below(ctx, path, max_requests);
+    return self().forward(Operation::read_dirs_below, ctx,
+                          [&](FileSystem& fs) { return fs.read_dirs_below(ctx, path, max_requests); });
   }
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
-    return inner_->write_many(ctx, items);
+    return self().forward_batch(Operation::write, ctx, items.size(),
+                                [&](FileSystem& fs) { return fs.write_many(ctx, items); });
   }
-  FlaggedResult<std::string> version(const Context& ctx, PathView path) override { return inner_->version(ctx, path); }
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
+    return self().forward(Operation::version, ctx, [&](FileSystem& fs) { return fs.version(ctx, path); });
+  }
   bool proves_content(std::string_view version, std::string_view data) const override {
     return inner_->proves_content(version, data);
   }
-  Result<Path> resolve(const Context& ctx, PathView path) override { return inner_->resolve(ctx, path); }
+  Result<Path> resolve(const Context& ctx, PathView path) override {
+    return self().forward(Operation::resolve, ctx, [&](FileSystem& fs) { return fs.resolve(ctx, path); });
+  }
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return inner_->rename(ctx, from, to);
+    return self().forward(Operation::rename, ctx, [&](FileSystem& fs) { return fs.rename(ctx, from, to); });
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
-    return inner_->replace(ctx, from, to);
+    return self().forward(Operation::replace, ctx, [&](FileSystem& fs) { return fs.replace(ctx, from, to); });
   }
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
-    return inner_->copy(ctx, from, to);
+    return self().forward(Operation::copy, ctx, [&](FileSystem& fs) { return fs.copy(ctx, from, to); });
   }
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override {
-    return inner_->copy_many(ctx, items);
+    return self().forward_batch(Operation::copy, ctx, items.size(),
+                                [&](FileSystem& fs) { return fs.copy_many(ctx, items); });
   }
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override {
-    return inner_->tree(ctx, path, options);
+    return self().forward(Operation::tree, ctx, [&](FileSystem& fs) { return fs.tree(ctx, path, options); });
   }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
-    return inner_->try_tree(ctx, path, options, sink);
+    return self().try_forward(Operation::tree, [&](FileSystem& fs) { return fs.try_tree(ctx, path, options, sink); });
   }
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override {
-    return inner_->glob(ctx, path, pattern, options);
+    return self().forward(Operation::glob, ctx, [&](FileSystem& fs) { return fs.glob(ctx, path, pattern, options); });
   }
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override {
-    return inner_->grep(ctx, path, options, sink);
+    return self().forward(Operation::grep, ctx, [&](FileSystem& fs) { return fs.grep(ctx, path, options, sink); });
   }
 
  protected:
+  // The hooks. `call(fs)` makes the call on `fs`. They are bound at compile time, because cache hits pass through them.
+  auto forward(Operation, const Context&, const auto& call) { return call(*inner_); }
+  auto forward_batch(Operation operation, const Context& ctx, size_t /*count*/, const auto& call) {
+    return self().forward(operation, ctx, call);
+  }
+  // For the try_*() methods: must not block. A value-initialized result declines the call.
+  auto try_forward(Operation, const auto& call) { return call(*inner_); }
+
   const std::shared_ptr<FileSystem> inner_;
+
+ private:
+  Derived& self() { return static_cast<Derived&>(*this); }
 };
+
+class FileSystemWrapper : public ForwardingFileSystem<FileSystemWrapper> {
+ public:
+  explicit FileSystemWrapper(std::shared_ptr<FileSystem> inner) : ForwardingFileSystem(std::move(inner)) {}
+};
+
+extern template class ForwardingFileSystem<FileSystemWrapper>;
 
 }  // namespace ragfs

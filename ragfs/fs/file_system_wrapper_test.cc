@@ -39,8 +39,8 @@ class CallRecorder final : public FileSystem {
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override {
     return record<std::optional<Bytes>>("try_read", ctx, path);
   }
-  Result<FileContent> read_file(const Context& ctx, PathView path) override {
-    return record<Result<FileContent>>("read_file", ctx, path);
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    return record<Result<FileContent>>("read_range", ctx, path, range.offset, range.size, range.expected_version);
   }
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override {
@@ -185,7 +185,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.remove_all(ctx, from);
     (void)fs.read(ctx, from, 3U, 5U);
     (void)fs.try_read(ctx, from);
-    (void)fs.read_file(ctx, from);
+    (void)fs.read_range(ctx, from, {3U, 5U, "v1"});
     (void)fs.write(ctx, from, "data", 3U, WriteFlag::append);
     (void)fs.write_from(ctx, from, {.size = 7U}, WriteFlag::create_new);
     (void)fs.compare_and_write(ctx, from, "old", "new");

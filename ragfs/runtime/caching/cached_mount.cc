@@ -18,7 +18,7 @@ WatchProgress catch_up(const MountCache& parts, int64_t timeout_ms) {
   return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(timeout_ms);
 }
 
-// A watcher stops when its own path leads to another directory. A nested mount or an alias has another path.
+// A watcher stops when its own path leads to another directory. A second mount may have another path.
 bool proves_same_root(const MountCache& parts, WatchProgress progress, const LocalRoot& root) {
   return progress == WatchProgress::current && parts.watch->directory() == root.path();
 }
@@ -27,7 +27,7 @@ bool proves_same_root(const MountCache& parts, WatchProgress progress, const Loc
 
 CachedMount::CachedMount(std::shared_ptr<FileSystem> backend, LocalRoot* root, MountCache parts,
                          std::function<MountCache()> reopen)
-    : backend_(std::move(backend)),
+    : ForwardingFileSystem(std::move(backend)),
       root_(root),
       reopen_(std::move(reopen)),
       parts_(std::make_shared<const MountCache>(std::move(parts))),
@@ -94,5 +94,7 @@ void CachedMount::stop_caching(Deadline deadline) {
   }
   (void)parts.file_system->stop_prefetch(deadline);
 }
+
+template class ForwardingFileSystem<CachedMount>;
 
 }  // namespace ragfs
