@@ -12,3 +12,6 @@ target_link_libraries(embed PRIVATE ragfs::ragfs)
 
 add_executable(custom_provider custom_provider.cc)
 target_link_libraries(custom_provider PRIVATE ragfs::ragfs)
+
+add_executable(custom_backend custom_backend.cc)
+target_link_libraries(custom_backend PRIVATE ragfs::ragfs)

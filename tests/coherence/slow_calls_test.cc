@@ -1,31 +1,38 @@
 // Each slow backend call is reported once, with its path and error.
 #include <gtest/gtest.h>
 
+#include "examples/custom_backend.h"
 #include "tests/coherence/hooked_fixture.h"
 
 namespace ragfs {
 namespace {
 
+class SlowReadBackend final : public example::MapBackend {
+ public:
+  Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override {
+    const Deadline busy = Deadline::in_ms(3);
+    while (!busy.expired()) {
+    }
+    return MapBackend::read(ctx, path, range);
+  }
+};
+
 class SlowCallsTest : public HookedFixture {
  protected:
   void open_with(int64_t threshold_ns) {
-    CachedMountConfig mount;
-    mount.slow_calls.threshold_ns = threshold_ns;
-    mount.slow_calls.on_slow_call = [this](std::string_view operation, PathView path, int64_t took_ns,
-                                           const Error* error) {
+    SlowCalls slow_calls;
+    slow_calls.threshold_ns = threshold_ns;
+    slow_calls.on_slow_call = [this](std::string_view operation, PathView path, int64_t took_ns, const Error* error) {
       reported.push_back(std::string(operation) + " " + std::string(path.text()) + " " +
                          (error ? std::string(kind_name(error->code)) : "ok"));
       EXPECT_GE(took_ns, 2'000'000);
     };
-    open_hooked({}, mount);
+    cached.reset();
+    domain.reset();
+    backend = std::make_shared<BackendFileSystem>(std::make_shared<SlowReadBackend>(), slow_calls);
+    open_over({}, {}, Clock::system());
     put_in_backend("/d/f", "data");
-    hooked->set_before([](std::string_view operation, PathView) -> std::optional<Error> {
-      // Simulate a slow read.
-      const Deadline busy = Deadline::in_ms(operation == "read_file" ? 3 : 0);
-      while (!busy.expired()) {
-      }
-      return std::nullopt;
-    });
+    reported.clear();
   }
   std::vector<std::string> reported;
 };
@@ -35,7 +42,7 @@ TEST_F(SlowCallsTest, ReportsSlowMissesButNotHits) {
   EXPECT_EQ(read("/d/f"), "data");
   for (int i = 0; i < 10; ++i) EXPECT_EQ(read("/d/f"), "data");
   EXPECT_EQ(read("/d/none"), "ERROR not_found");
-  EXPECT_EQ(reported, (std::vector<std::string>{"read_file /d/f ok", "read_file /d/none not_found"}));
+  EXPECT_EQ(reported, (std::vector<std::string>{"read /d/f ok", "read /d/none not_found"}));
 }
 
 TEST_F(SlowCallsTest, ReportsNothingWithoutAThreshold) {

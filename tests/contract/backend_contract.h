@@ -1,4 +1,4 @@
-// The contract tests of ragfs::FileSystem: the list of backends and the fixture that runs a test on each of them.
+// The contract tests of ragfs::Backend: the list of backends and the fixture that runs a test on each of them.
 //
 // Declare a suite with RAGFS_BACKEND_SUITE and write its tests with TEST_P. Permitted differences between backends are
 // fields of BackendCase; tests must not branch on a backend's name. To add a backend, add an entry to all_backends().
@@ -18,14 +18,16 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/backends/s3/s3_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "examples/custom_backend.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/backends/mem/mem_backend.h"
+#include "ragfs/backends/s3/s3_backend.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/file_system.h"
 #include "tests/s3/s3_server.h"
 #include "tests/sql/sql_server.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::contract {
 
@@ -74,7 +76,8 @@ struct BackendCase {
 
 inline BackendHarness make_local_harness() {
   auto dir = std::make_shared<TempDir>();
-  return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value()};
+  return {.dir = dir,
+          .fs = as_file_system(LocalBackend::open({.root_dir = dir->path(), .durability = Durability::none})).value()};
 }
 
 inline BackendHarness make_s3_harness(s3_test::S3Server::Kind store, bool is_versioned) {
@@ -84,7 +87,7 @@ inline BackendHarness make_s3_harness(s3_test::S3Server::Kind store, bool is_ver
     config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
     config.encoded_chars += '\\';      // as docs/guides/s3.md advises
   }
-  return {.dir = nullptr, .fs = s3::S3FileSystem::open(config).value()};
+  return {.dir = nullptr, .fs = as_file_system(s3::S3Backend::open(config)).value()};
 }
 
 inline BackendCase s3_case(const std::string& name, s3_test::S3Server::Kind store, bool is_versioned = false) {
@@ -100,7 +103,8 @@ inline BackendCase s3_case(const std::string& name, s3_test::S3Server::Kind stor
 // A wrapper must also satisfy the contract.
 inline BackendHarness make_encrypted_harness() {
   auto keys = std::make_shared<const KeyRing>(SecretKey("0123456789abcdef0123456789abcdef"));
-  auto opened = EncryptedFileSystem::open(MemFileSystem::open({}).value(), std::move(keys), KeyRule::system_account);
+  auto opened =
+      EncryptedFileSystem::open(as_file_system(MemBackend::open({})).value(), std::move(keys), KeyRule::system_account);
   return {.dir = nullptr, .fs = std::move(*opened)};
 }
 
@@ -109,7 +113,7 @@ inline BackendHarness make_sqlite_harness() {
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir->path() + "/tree.db";
-  return {.dir = dir, .fs = SqlFileSystem::open(config).value()};
+  return {.dir = dir, .fs = as_file_system(SqlBackend::open(config)).value()};
 }
 
 inline BackendCase sql_server_case(const std::string& name, SqlConfig::Database kind) {
@@ -117,7 +121,7 @@ inline BackendCase sql_server_case(const std::string& name, SqlConfig::Database 
           .make =
               [kind] {
                 const SqlConfig config = sql_test::SqlServer::shared(kind).fresh_config();
-                return BackendHarness{.dir = nullptr, .fs = SqlFileSystem::open(config).value()};
+                return BackendHarness{.dir = nullptr, .fs = as_file_system(SqlBackend::open(config)).value()};
               },
           .keeps_modes = true,
           .late_writes = true,
@@ -130,9 +134,11 @@ inline BackendCase sql_server_case(const std::string& name, SqlConfig::Database 
 inline std::vector<BackendCase> all_backends() {
   return {
       {.name = "memfs",
-       .make = [] { return BackendHarness{.dir = nullptr, .fs = MemFileSystem::open({}).value()}; },
+       .make = [] { return BackendHarness{.dir = nullptr, .fs = as_file_system(MemBackend::open({})).value()}; },
        .keeps_modes = true,
        .sparse_files = false},
+      {.name = "example",
+       .make = [] { return BackendHarness{.fs = as_file_system(std::make_unique<example::MapBackend>())}; }},
       {.name = "localfs", .make = make_local_harness, .keeps_modes = true, .sparse_files = true},
       s3_case("s3fs", s3_test::S3Server::Kind::minio),
       s3_case("s3fs_versioned", s3_test::S3Server::Kind::minio, /*is_versioned=*/true),

@@ -11,6 +11,7 @@
 #include "ragfs/runtime/instance.h"
 #include "tests/contract/backend_contract.h"
 #include "tests/recovery/child.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::contract {
 namespace {
@@ -34,7 +35,7 @@ std::function<void(const std::string&)> backdate_files_in(const std::string& dir
 
 Store local_store(const std::string& dir) {
   std::filesystem::create_directory(dir + "/tree");
-  return {"type: localfs, local_dir: tree", LocalFileSystem::open({.root_dir = dir + "/tree"}).value(),
+  return {"type: localfs, local_dir: tree", as_file_system(LocalBackend::open({.root_dir = dir + "/tree"})).value(),
           backdate_files_in(dir + "/tree")};
 }
 
@@ -45,7 +46,7 @@ Store s3_store(const std::string& dir) {
   return {fmt::format("type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, access_key_id: {}, "
                       "secret_access_key_file: secret}}",
                       config.bucket, config.endpoint, config.prefix, config.access_key_id),
-          s3::S3FileSystem::open(config).value(),
+          as_file_system(s3::S3Backend::open(config)).value(),
           [&server, config](const auto& path) { server.backdate_object(config.prefix + path); }};
 }
 
@@ -56,7 +57,8 @@ std::string backdate_statement(const std::string& path) {
 Store sqlite_store(const std::string& dir) {
   SqlConfig config;
   config.db_path = dir + "/tree.db";
-  return {"type: sqlfs, sql: {db_path: tree.db}", SqlFileSystem::open(config).value(), [config](const auto& path) {
+  return {"type: sqlfs, sql: {db_path: tree.db}", as_file_system(SqlBackend::open(config)).value(),
+          [config](const auto& path) {
             auto connection = sql::SqliteConnection::open({config.db_path, 5'000});
             ASSERT_TRUE((*connection)->run(backdate_statement(path), {}, Deadline::never()).has_value());
           }};
@@ -69,7 +71,7 @@ Store server_store(const std::string& dir) {
   return {fmt::format("type: sqlfs, sql: {{backend: {}, port: {}, user: {}, password_file: secret, database: {}}}",
                       kKind == Database::postgresql ? "postgresql" : "mariadb", config.server.port, config.server.user,
                       config.server.database),
-          SqlFileSystem::open(config).value(),
+          as_file_system(SqlBackend::open(config)).value(),
           [config](const auto& path) { sql_test::SqlServer::run(config, backdate_statement(path)); }};
 }
 
@@ -104,7 +106,7 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     const auto config = parse_config(
         fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /, {}}}\n    cache:\n      state_dir: state\n"
                     "      scan_requests_per_minute: 0\n"  // so that each file needs its own version check
-                    "      embedded: {{disk: {{directories: [cache], admission: on_put, flush_ms: 10}}}}\n",
+                    "      embedded: {{disk: {{directories: [cache]}}}}\n",
                     store_.mount),
         dir_.path() + "/t.yaml");
     EXPECT_TRUE(config.has_value()) << config.error().message;
@@ -183,7 +185,11 @@ TEST_P(BackendRestarts, ReusesUnchangedEntriesAfterACleanShutdown) {
 
 // The number of entries that reached the disk before the kill varies.
 TEST_P(BackendRestarts, NothingIsStaleAfterAKill) {
-  first_run([](Instance&) { return ::kill(::getpid(), SIGKILL); });
+  first_run([](Instance& instance) {
+    // Writes the entries to the disk.
+    if (!instance.cache()->warm_subtree(Context(), PathView(), "", WarmPass::load)) return 3;
+    return ::kill(::getpid(), SIGKILL);
+  });
   ASSERT_EQ(exit_status_, -SIGKILL);
   modify_backend();
   EXPECT_LE(expect_current_data(), kFiles - 2);

@@ -95,6 +95,21 @@ TEST_P(BackendFiles, ReadSupportsRanges) {
   EXPECT_EQ(fs().read(ctx, P("/f"), 2, UINT64_MAX)->view(), "23456789");
 }
 
+TEST_P(BackendFiles, RangesDescribeTheWholeFileAndCheckItsVersion) {
+  put("/f", "0123456789");
+  const FileMeta whole = fs().read_file(ctx, P("/f"))->meta;
+  for (const auto& [offset, text] : {std::pair(0U, "0123"), {8U, "89"}, {10U, ""}, {99U, ""}}) {
+    const auto part = fs().read_range(ctx, P("/f"), {offset, 4, whole.version});
+    ASSERT_EQ(kind(part), "ok") << offset;
+    EXPECT_EQ(part->data.view(), text);
+    EXPECT_EQ(part->meta.size, 10U);
+    EXPECT_EQ(part->meta.version, whole.version);
+  }
+  put("/f", "abcdefghij");
+  EXPECT_EQ(kind(fs().read_range(ctx, P("/f"), {4, 4, whole.version})), "stale_handle");
+  EXPECT_EQ(kind(fs().read_range(ctx, P("/f"), {99, 4, whole.version})), "stale_handle");
+}
+
 TEST_P(BackendFiles, ReadErrors) {
   put("/f", "x");
   make_dir("/d");

@@ -1,4 +1,4 @@
-// Runs the provider contract on the provider `dynamic`. The library is libragfs_openviking.so with a real Redis server.
+// Runs the provider contract on the provider `dynamic`. The library is libfake_provider.so with a real Redis server.
 #include <fmt/format.h>
 
 #include "ragfs/providers/dynamic/dynamic_provider.h"
@@ -11,12 +11,9 @@ namespace {
 
 ProviderHarness make_dynamic_harness() {
   const auto server = std::make_shared<redis_test::RedisServer>(redis_test::RedisServer::Options());
-  // The library's own timeout is long, so that only the provider can end a hung call in time.
-  const std::string parameters =
-      fmt::format(R"({{"provider": "redis", "operation_timeout_ms": 20000, "redis": {{"endpoints": ["{}"]}}}})",
-                  server->endpoint());
+  const std::string parameters = fmt::format(R"({{"redis": "{}"}})", server->endpoint());
   return {.engine = server,
-          .provider = dynamic::DynamicProvider::create(built_program("libragfs_openviking.so"), parameters).value(),
+          .provider = dynamic::DynamicProvider::create(built_program("libfake_provider.so"), parameters).value(),
           .advance_time = [](int64_t /*ms*/) {},
           .set_fault =
               [server](EngineFault fault) {

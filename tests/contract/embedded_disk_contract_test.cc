@@ -28,7 +28,6 @@ ProviderCase disk_case() {
                                                           .capacity_bytes = uint64_t{256} << 20,
                                                           .bucket_bytes = 8 << 20,
                                                           .min_free_bytes = 0}},
-                                               .admit_all = true,
                                                .flush_ms = 1};
                 return ProviderHarness{.engine = engine,
                                        .provider = EmbeddedProvider::create(config).value(),

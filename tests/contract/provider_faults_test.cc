@@ -1,8 +1,9 @@
 // Provider contract during an engine failure: calls fail by their deadline and never report a miss, the cache falls
 // back to the backend, and the provider recovers afterwards.
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "tests/contract/provider_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::contract {
 namespace {
@@ -83,7 +84,7 @@ TEST_P(ProviderFaults, RecoversWhenTheEngineDoes) {
 }
 
 TEST_P(ProviderFaults, CacheFallsBackToTheBackend) {
-  const std::shared_ptr<FileSystem> backend = MemFileSystem::open({}).value();
+  const std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
   CoherenceConfig config;
   config.guard.operation_timeout_ms = kShortMs;
   config.guard.first_pause_ms = 1;

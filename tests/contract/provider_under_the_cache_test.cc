@@ -3,10 +3,11 @@
 #include <latch>
 #include <thread>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "tests/contract/measuring_provider.h"
 #include "tests/contract/provider_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::contract {
 namespace {
@@ -14,7 +15,7 @@ namespace {
 PathView path(std::string_view text) { return PathView::from_normal(text); }
 
 struct Mount {
-  std::shared_ptr<FileSystem> backend = MemFileSystem::open({}).value();
+  std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
   std::shared_ptr<CachedFileSystem> cached;
   Context ctx;
 

@@ -52,6 +52,7 @@ def test_examples_work_with_the_installed_package(tmp_path):
     *reads, hits = run(examples / "custom_provider").splitlines()[:5]
     assert reads == ["first version"] * 2 + ["second version"] * 2
     assert int(hits.removeprefix("provider hits: ")) >= 2
+    assert run(examples / "custom_backend").startswith("note.md:2:second line\n")
 
     # The library finds the plugin host of its own installation, and no other.
     config = installed.config(cache=installed.install_example_plugin() | {"failure_mode": "strict"})
