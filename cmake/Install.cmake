@@ -5,7 +5,6 @@ add_custom_target(ragfs_programs ALL)
 add_dependencies(ragfs_programs ragfs ragfs-engine-host)
 
 install(TARGETS ragfs)
-install(TARGETS ragfs_openviking OPTIONAL)  # optional because ./run does not build it
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
 install(FILES docs/reference/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 

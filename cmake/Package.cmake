@@ -23,7 +23,7 @@ RAGFS mounts local directories, S3 buckets and SQL databases into one tree,
 and keeps a coherent cache in front of them.
 
 This package has the command-line program, the HTTP server with a systemd
-service, the C++ library, and the cache provider library for OpenViking.")
+service, and the C++ library.")
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_COMPRESSION_TYPE xz)

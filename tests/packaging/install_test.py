@@ -28,27 +28,6 @@ extern "C" const ragfs_engine_v1* ragfs_engine_v1_get() {
 }
 """
 
-# Loads the library argv[1] as OpenViking does, then creates and pings a provider with the parameters argv[2].
-LIBRARY_CLIENT = """
-#include <dlfcn.h>
-#include <string.h>
-#include <stdlib.h>
-#include <stdio.h>
-#include "ragfs/clients/dynamic/provider_api.h"
-using namespace ragfs::openviking;
-int main(int, char** argv) {
-  auto* api = ((const ProviderApi* (*)())dlsym(dlopen(argv[1], RTLD_NOW), "openviking_cache_provider_v1"))();
-  Host host{kAbiVersion, sizeof(Host), [](size_t size, size_t) { return (uint8_t*)malloc(size); },
-            [](uint8_t* data, size_t, size_t) { free(data); }};
-  void* provider = nullptr;
-  Buffer error{};
-  const bool failed = api->create(&host, {(uint8_t*)argv[2], strlen(argv[2])}, &provider, &error) ||
-                      api->ping(provider, &error) || api->close(provider, &error);
-  if (failed) fwrite(error.data, 1, error.size, stderr);
-  return failed;
-}
-"""
-
 
 def run(*command, code=0, stdin="", **env):
     """Checks the exit code, and returns standard output followed by standard error."""
@@ -65,14 +44,14 @@ class Installation:
         self.folder = folder
         self.prefix = (folder / "stage/opt/ragfs").rename(folder / "moved prefix")
         self.program = self.prefix / "bin/ragfs"
-        [self.library] = self.prefix.rglob("libragfs_openviking.so")
-        self.plugins = self.library.parent / "ragfs"
+        [host] = self.prefix.rglob("ragfs-engine-host")
+        self.plugins = host.parent
         sanitize = re.findall(r"^RAGFS_SANITIZE:\w+=(.+)", (build / "CMakeCache.txt").read_text(), re.M)
         self.compiler = ["g++", "-I", ROOT, "-I", self.prefix / "include",
                          *(f"-fsanitize={names}" for names in sanitize), "-xc++", "-"]
 
     def binaries(self):
-        return [self.program, *self.library.parent.glob("*.so"), self.plugins / "ragfs-engine-host",
+        return [self.program, *self.plugins.parent.glob("*.so"), self.plugins / "ragfs-engine-host",
                 *self.plugins.glob("*.so")]
 
     def config(self, mount=MEMFS, cache=None, **sections):
@@ -80,11 +59,6 @@ class Installation:
         sections["storage"] = {"agfs": {"mounts": [mount], "cache": cache or {}}}
         file.write_text("".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items()))
         return file
-
-    def ping_library(self, parameters, code=0):
-        client = self.folder / "client"
-        run(*self.compiler, "-o", client, stdin=LIBRARY_CLIENT)
-        return run(client, self.library, json.dumps(parameters), code=code)
 
     def install_example_plugin(self):
         """Installs the example plugin under the name of another. Returns the cache section that selects it."""
@@ -96,11 +70,9 @@ class Installation:
         cache = self.install_example_plugin()
         report = run(self.program, "-c", self.config(cache=cache), "doctor")
         assert "stored and read back" in report and "example 1.0" in report
-        self.ping_library(cache)
-        # Neither the program nor the library may use a plugin host outside the installation.
+        # The program must not use a plugin host outside the installation.
         (self.plugins / "ragfs-engine-host").unlink()
         assert "ragfs-engine-host" in run(self.program, "-c", self.config(cache=cache), "doctor", code=3)
-        assert "ragfs-engine-host" in self.ping_library(cache, code=1)
 
 
 def test_installed_build_works(tmp_path):
@@ -109,10 +81,10 @@ def test_installed_build_works(tmp_path):
              if path.is_file() and not path.is_relative_to(installed.plugins)}
     completions = {"bash": "share/bash-completion/completions/ragfs", "zsh": "share/zsh/site-functions/_ragfs",
                    "fish": "share/fish/vendor_completions.d/ragfs.fish"}
-    lib = installed.library.parent.relative_to(installed.prefix)
+    lib = installed.plugins.parent.relative_to(installed.prefix)
     headers = {str(header.relative_to(ROOT)) for header in (ROOT / "include/ragfs").iterdir()}
     package = {file for file in files if file.startswith((f"{lib}/libragfs.so.", f"{lib}/cmake/ragfs/ragfsTargets"))}
-    assert files - package == {"bin/ragfs", f"{lib}/libragfs.so", f"{lib}/libragfs_openviking.so", *headers,
+    assert files - package == {"bin/ragfs", f"{lib}/libragfs.so", *headers,
                                f"{lib}/cmake/ragfs/ragfsConfig.cmake", f"{lib}/cmake/ragfs/ragfsConfigVersion.cmake",
                                "share/man/man1/ragfs.1", *completions.values(), "lib/systemd/system/ragfs.service",
                                "lib/sysusers.d/ragfs.conf", "share/ragfs/ragfs.yaml", "share/ragfs/alerts.yml",
@@ -157,11 +129,10 @@ def check_minimal_program(installed):
         for command in (["config", "check"], ["doctor"], ["ls"]):
             assert f"RAGFS_WITH_{option}" in run(installed.program, "-c", config, *command, code=3)
     assert "RAGFS_WITH_SERVER" in run(installed.program, "-c", installed.config(), "serve", code=9)
-    assert "RAGFS_WITH_REDIS" in installed.ping_library({"provider": "redis"}, code=1)
 
     # SQLite works, and a second process reads from the cache disk without io_uring.
     (installed.folder / "disk").mkdir()
-    disk = {"directories": [str(installed.folder / "disk")], "admission": "on_put", "min_free_bytes": 0}
+    disk = {"directories": [str(installed.folder / "disk")], "min_free_bytes": 0}
     config = installed.config({"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}},
                               {"embedded": {"disk": disk}, "operation_timeout_ms": 10_000})
     run(installed.program, "-c", config, "shell", stdin="write /a hello\ncat /a\n")
@@ -199,7 +170,7 @@ def test_build_without_optional_features(tmp_path):
         "-DRAGFS_DEVELOPER=ON", "-DCMAKE_INSTALL_LIBDIR=lib/multiarch", f"-DPython_EXECUTABLE={sys.executable}",
         *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]))
     jobs = str(len(os.sched_getaffinity(0)))
-    run("ninja", "-C", build, "-j", jobs, "ragfs_programs", "ragfs_openviking")
+    run("ninja", "-C", build, "-j", jobs, "ragfs_programs")
     installed = Installation(build, tmp_path)
     run("ninja", "-C", build, "-j", jobs, "ragfs_python")
     run("cmake", "--install", build, "--prefix", site, "--component", "python")

@@ -1,6 +1,6 @@
 """Checks that a cache in a provider library stays coherent when its store hangs or returns to an older state.
 
-Arguments: a directory, the path of libragfs_openviking.so. Prints "done". RAGFS_CONFIG must turn off the near cache.
+Arguments: a directory, the path of libfake_provider.so. Prints "done". RAGFS_CONFIG must turn off the near cache.
 """
 
 import os
@@ -21,8 +21,7 @@ def is_hit(path: str) -> bool:
 
 
 with RedisServer() as redis:
-    library = {"library": sys.argv[2], "provider": "redis", "operation_timeout_ms": 60000,
-               "redis": {"endpoints": [redis.url]}}
+    library = {"library": sys.argv[2], "redis": redis.url}
     client = ragfs_python.RAGFSBindingClient(config={
         "service_name": "s", "cache": {"enabled": True, "provider": "dynamic", "dynamic": library}})
     client.mount("localfs", "/local", {"local_dir": sys.argv[1]})

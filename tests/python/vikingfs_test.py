@@ -1,4 +1,4 @@
-"""Runs OpenViking's package (vikingfs.py) on our module, and on upstream's module with our provider library."""
+"""Runs OpenViking's package (vikingfs.py) on our module, and on upstream's module with the fake provider library."""
 
 import json
 import tempfile
@@ -13,16 +13,11 @@ from workers import EMBEDDED, HERE, OURS, worker_env
 pytestmark = pytest.mark.integration
 
 CHECKS = 20  # number of checks in vikingfs.py
-LIBRARY = str(BUILD / "libragfs_openviking.so")
 
 
 def redis_settings(server: RedisServer) -> dict:
     return {"cache": {"provider": "redis", "params": {
         "endpoints": [server.url], "password": server.password, "command_timeout_ms": 5000}}}
-
-
-def library_settings(**params) -> dict:
-    return {"cache": {"provider": "dynamic", "params": {"library": LIBRARY, **params}}}
 
 
 def check_vikingfs(settings: dict, ours: bool, config: str = "") -> None:
@@ -55,17 +50,8 @@ def test_vikingfs_on_our_module_with_cache_locks_and_queue_in_redis(redis):
     assert redis.calls("evalsha") > 50, "the locks were not in Redis"
 
 
-def test_unmodified_vikingfs_on_our_library():
-    check_vikingfs(library_settings(), ours=False)
-
-
-def test_unmodified_vikingfs_on_our_library_with_disk(tmp_path):
-    check_vikingfs(library_settings(embedded={"dram_bytes": "16MiB", "disk": {
-        "directories": [str(tmp_path)], "capacity_bytes": "256MiB", "direct_io": False}}), ours=False)
-
-
-def test_unmodified_vikingfs_on_our_library_with_redis(redis):
-    check_vikingfs(
-        library_settings(provider="redis", operation_timeout_ms=5000, redis={"endpoints": [redis.url]}), ours=False
-    )
+def test_unmodified_vikingfs_on_the_fake_library(redis):
+    """Shows that ragfs/clients/dynamic/provider_api.h matches OpenViking's interface."""
+    params = {"library": str(BUILD / "libfake_provider.so"), "redis": redis.url}
+    check_vikingfs({"cache": {"provider": "dynamic", "params": params}}, ours=False)
     assert redis.calls("get") > 50, "the cache was not in Redis"

@@ -7,7 +7,7 @@ import pytest
 
 from database_servers import mariadb, postgresql  # noqa: F401
 from s3_test import KEY, SECRET, minio  # noqa: F401
-from support import BUILD, installed_tool, reserved_port, run
+from support import installed_tool, reserved_port, run
 from workers import EMBEDDED, NO_CACHE, run_python
 
 HERE = Path(__file__).resolve().parent
@@ -144,15 +144,3 @@ def test_child_keeps_no_cache_directory_or_port(mount, tmp_path):
 def test_engine_host_belongs_to_the_parent(mount, engine):
     cache, pids = engine
     scenario("engine_host", mount, pids, config=cache_config(cache))
-
-
-@pytest.mark.parametrize("provider", ["embedded", "redis", pytest.param("engine", marks=pytest.mark.integration)])
-def test_openviking_library(provider, request):
-    parameters = {}
-    if provider == "redis":
-        tls = request.getfixturevalue("redis_tls")
-        parameters = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": tls}
-    elif provider == "engine":
-        parameters = request.getfixturevalue("engine")[0]
-    assert run_python(HERE / "fork_library_worker.py", BUILD / "libragfs_openviking.so", json.dumps(parameters),
-                      "shared" if parameters else "private") == "done"

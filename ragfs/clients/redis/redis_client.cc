@@ -82,27 +82,6 @@ Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline 
   return execute(words[1], words, repeat, deadline);
 }
 
-std::vector<Result<RespValue>> RedisClient::call_many(std::span<const Words> commands, Repeat repeat,
-                                                      Deadline deadline) {
-  std::vector<Result<RespValue>> results(commands.size());
-  std::vector<size_t> sent;
-  for (size_t i = 0; i < commands.size(); ++i) {
-    if (auto fits = check_size(commands[i][1], commands[i], deadline)) {
-      sent.push_back(i);
-    } else {
-      results[i] = std::unexpected(std::move(fits.error()));
-    }
-  }
-  auto replies = session_->executor.run_many(
-      {.count = sent.size(),
-       .slot = [&](size_t i) { return slot_of(commands[sent[i]][1]); },
-       .append = [&](size_t i, std::string& out) { append_command(out, commands[sent[i]]); },
-       .repeatable = repeat == Repeat::yes},
-      deadline);
-  for (size_t i = 0; i < sent.size(); ++i) results[sent[i]] = std::move(replies[i]);
-  return results;
-}
-
 Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const std::string> keys,
                                    std::span<const std::string> arguments, Repeat repeat, Deadline deadline) {
   const std::string key_count = std::to_string(keys.size());

@@ -55,8 +55,6 @@ class RedisClient final : public CommandRunner {
   // Runs one command, routed by the key in words[1]. Errors: timeout, unavailable, too_large, and error replies as
   // converted by error_of_reply().
   Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline) override;
-  // Pipelines the commands and returns one result for each, in order.
-  std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline);
   // Runs a script with EVALSHA, or with EVAL if the server has not cached it. `keys` must not be empty. Errors: as for
   // call().
   Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,

@@ -1,10 +1,6 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
-
-#include "ragfs/base/random.h"
 
 namespace ragfs {
 
@@ -13,13 +9,6 @@ namespace {
 constexpr size_t kPrefetchDistance = 8;  // get_many() prefetches into the CPU cache this many keys ahead
 constexpr int kMaxPurgeRounds = 3;
 constexpr int64_t kDestructorTimeoutMs = 1'000;  // for a provider that was not closed explicitly
-
-std::string random_incarnation() { return fmt::format("embedded-{:016x}{:016x}", random_u64(), random_u64()); }
-
-std::string incarnation_of(const SecondTier* second) {
-  const std::string disk_id = second == nullptr ? std::string() : second->incarnation();
-  return disk_id.empty() ? random_incarnation() : "embedded-" + disk_id;
-}
 
 ProviderCapabilities capabilities_of(const MemoryTier& memory, bool has_disk) {
   return {.native_ttl = true,
@@ -61,8 +50,7 @@ EmbeddedProvider::EmbeddedProvider(std::unique_ptr<SecondTier> second, std::uniq
     : second_(std::move(second)),
       memory_(std::move(memory)),
       clock_(clock),
-      capabilities_(capabilities_of(*memory_, second_ != nullptr)),
-      incarnation_(incarnation_of(second_.get())) {}
+      capabilities_(capabilities_of(*memory_, second_ != nullptr)) {}
 
 std::optional<SecondTier::ChangeGuard> EmbeddedProvider::begin_change(const CacheKey& key, Deadline deadline) {
   if (second_ == nullptr) return std::nullopt;
@@ -100,13 +88,8 @@ bool EmbeddedProvider::is_absent(uint64_t key_hash) noexcept {
 Result<void> EmbeddedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                    Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
-  Result<void> stored;
-  {
-    const auto guard = begin_change(key, deadline);
-    stored = memory_->put(item_for(key, value, options));
-  }
-  if (stored && second_ != nullptr) second_->after_put(key.text(), key.hash());  // offloads if offload_on_put is set
-  return stored;
+  const auto guard = begin_change(key, deadline);
+  return memory_->put(item_for(key, value, options));
 }
 
 Result<void> EmbeddedProvider::erase(const CacheKey& key, Deadline deadline) {
@@ -153,12 +136,7 @@ Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadli
   std::vector<MemoryTier::Item> all;
   all.reserve(items.size());
   for (const PutItem& item : items) all.push_back(item_for(item.key, item.value, item.options));
-  Result<void> stored = memory_->put_atomic(all);
-  changes.clear();  // after_put() queues nothing while a change is in progress
-  if (stored && second_ != nullptr) {
-    for (const PutItem& item : items) second_->after_put(item.key.text(), item.key.hash());
-  }
-  return stored;
+  return memory_->put_atomic(all);
 }
 
 Result<uint64_t> EmbeddedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
@@ -241,20 +219,14 @@ std::vector<ProviderMetric> EmbeddedProvider::metrics() const {
   const auto metric = [](const char* name, uint64_t value) { return ProviderMetric{name, static_cast<double>(value)}; };
   std::vector<ProviderMetric> all = {metric("dram_capacity_bytes", stats.capacity_bytes),
                                      metric("dram_bytes", stats.resident_bytes),
-                                     metric("dram_index_bytes", stats.index_bytes),
                                      metric("dram_detached_bytes", stats.detached_bytes),
                                      metric("dram_objects", stats.objects),
                                      metric("dram_hits_total", stats.hits),
                                      metric("dram_misses_total", stats.misses),
-                                     metric("dram_expired_total", stats.expired),
-                                     metric("dram_inserts_total", stats.inserts),
-                                     metric("dram_updates_total", stats.updates),
-                                     metric("dram_erases_total", stats.erases),
                                      metric("dram_evictions_total", stats.evictions),
                                      metric("dram_share_evictions_total", stats.share_evictions),
                                      metric("dram_rejected_too_large_total", stats.rejected_too_large),
-                                     metric("dram_rejected_full_total", stats.rejected_full),
-                                     metric("dram_relocations_total", stats.relocations)};
+                                     metric("dram_rejected_full_total", stats.rejected_full)};
   if (second_ == nullptr) return all;
   for (NamedCount& count : second_->metrics()) {
     all.push_back({std::move(count.name), static_cast<double>(count.value), std::move(count.labels)});

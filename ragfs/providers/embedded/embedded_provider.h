@@ -1,8 +1,7 @@
 // EmbeddedProvider: the default cache provider. Stores objects in this process's memory, and optionally on local disks.
 //
 // A memory hit returns a reference to the stored bytes without a copy or a system call. With disks, evicted objects are
-// written to disk, and close() writes the rest for the next process. The incarnation is preserved only if all disks
-// were shut down cleanly; without disks it is always random. The cache cannot be shared between processes.
+// written to disk, and close() writes the rest for the next process. The cache cannot be shared between processes.
 //
 // After a failed put the key is absent. See MemoryTier::put_atomic() for the guarantees of put_atomic().
 //
@@ -52,8 +51,6 @@ class EmbeddedProvider final : public CacheProvider {
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
   Result<void> attach_disk(std::string_view directory, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  // Changes whenever a confirmed erase may have been lost. OpenViking's own module depends on erases; RAGFS does not.
-  const std::string& incarnation() const { return incarnation_; }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
   // Frees all memory except the objects that readers still hold.
@@ -75,7 +72,6 @@ class EmbeddedProvider final : public CacheProvider {
   const std::unique_ptr<MemoryTier> memory_;
   const Clock& clock_;
   const ProviderCapabilities capabilities_;
-  const std::string incarnation_;
   std::atomic<bool> closed_{false};
   std::atomic<bool> purging_{false};  // erase_prefixes() is running; a concurrent call fails with would_block
 };

@@ -25,13 +25,6 @@ TEST(EmbeddedProvider, HitsShareTheStoredBytesAndUserData) {
   EXPECT_EQ(second.user_data()->load(), 17U);
 }
 
-TEST(EmbeddedProvider, EachInstanceHasItsOwnIncarnation) {
-  auto one = make_provider();
-  auto other = make_provider();
-  EXPECT_EQ(one->incarnation(), one->incarnation());
-  EXPECT_NE(one->incarnation(), other->incarnation());
-}
-
 TEST(EmbeddedProvider, BytesOutliveTheProvider) {
   auto provider = make_provider();
   ASSERT_TRUE(provider->put(CacheKey("k"), {"", "v"}, {}, kNever));
