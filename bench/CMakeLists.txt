@@ -7,6 +7,8 @@ endif()
 
 add_library(ragfs_bench_support STATIC support.cc policies.cc agent_workload.cc)
 target_link_libraries(ragfs_bench_support PUBLIC ragfs_base PkgConfig::JSON)
+add_library(ragfs_bench_stack STATIC stack.cc)
+target_link_libraries(ragfs_bench_stack PUBLIC ragfs_bench_support ragfs_runtime)
 
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/bench_*.cc)
 foreach(source ${sources})
@@ -16,9 +18,7 @@ foreach(source ${sources})
   if(name MATCHES "^bench_disk") # these need only the store, which builds faster
     target_link_libraries(${name} PRIVATE ragfs_store_tiering PkgConfig::JSON)
   else()
-    target_link_libraries(${name} PRIVATE ragfs_providers_embedded ragfs_providers_disabled ragfs_store_tiering
-                          ragfs_cache ragfs_backends_local ragfs_backends_mem ragfs_store_memory ragfs_fs ragfs_base
-                          RocksDB::rocksdb-shared)
+    target_link_libraries(${name} PRIVATE ragfs_bench_stack RocksDB::rocksdb-shared)
   endif()
 endforeach()
 

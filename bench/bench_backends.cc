@@ -5,14 +5,11 @@
 #include <fmt/format.h>
 
 #include <cstdlib>
-#include <filesystem>
 #include <functional>
 
 #include "bench/s3_bench.h"
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
 #include "tests/sql/sql_server.h"
 
 namespace ragfs::bench {
@@ -21,39 +18,33 @@ namespace {
 constexpr size_t kFileBytes = 4096;
 constexpr uint32_t kFilesPerDirectory = 20;
 
-using FileSystemPtr = std::shared_ptr<FileSystem>;
-
-template <typename FileSystemType>
-FileSystemPtr value_or_exit(Result<std::unique_ptr<FileSystemType>> opened) {
-  if (opened) return *std::move(opened);
-  fmt::print(stderr, "{}\n", opened.error().text());
-  std::exit(1);
-}
-
-FileSystemPtr open_sqlite(const std::string& dir) {
-  SqlConfig config;
-  config.durability = Durability::none;
-  config.db_path = dir + "/tree.db";
-  return value_or_exit(SqlFileSystem::open(config));
+MountConfig sqlite_mount(const std::string& dir) {
+  MountConfig mount{.type = "sqlfs", .durability = "none"};
+  mount.sql.db_path = dir + "/tree.db";
+  return mount;
 }
 
 template <SqlConfig::Database kKind>
-FileSystemPtr open_server(const std::string& /*dir*/) {
-  return value_or_exit(SqlFileSystem::open(sql_test::SqlServer::shared(kKind).fresh_config()));
+MountConfig server_mount(const std::string& /*dir*/) {
+  const sql::ServerAddress server = sql_test::SqlServer::shared(kKind).fresh_config().server;
+  MountConfig mount{.type = "sqlfs", .durability = "none"};
+  mount.sql.backend = kKind == SqlConfig::Database::postgresql ? "postgresql" : "mariadb";
+  mount.sql.port = server.port;
+  mount.sql.user = server.user;
+  mount.sql.given_password = server.password.value();
+  mount.sql.database = server.database;
+  return mount;
 }
 
-struct Backend {
+struct Storage {
   const char* name;
-  FileSystemPtr (*open)(const std::string& dir);  // opens an empty backend; `dir` is a new directory
+  MountConfig (*create)(const std::string& dir);  // returns an empty backend; `dir` is a new directory
 };
-constexpr Backend kBackends[] = {
-    {"localfs",
-     [](const std::string& dir) {
-       return value_or_exit(LocalFileSystem::open({.root_dir = dir, .durability = Durability::none}));
-     }},
-    {"sqlite", open_sqlite},
-    {"postgresql", open_server<SqlConfig::Database::postgresql>},
-    {"mariadb", open_server<SqlConfig::Database::mariadb>},
+constexpr Storage kBackends[] = {
+    {"localfs", local_mount},
+    {"sqlite", sqlite_mount},
+    {"postgresql", server_mount<SqlConfig::Database::postgresql>},
+    {"mariadb", server_mount<SqlConfig::Database::mariadb>},
 };
 
 struct Files {
@@ -87,45 +78,41 @@ double mean_us(const std::vector<uint32_t>& order, const std::function<bool(uint
   return static_cast<double>(now_ns() - start_ns) / 1e3 / static_cast<double>(order.size());
 }
 
-void measure(const Backend& backend, const Options& options, Report& report) {
-  char name[] = "/tmp/ragfs_bench_XXXXXX";
-  if (::mkdtemp(name) == nullptr) std::abort();
-  {
-    const uint32_t count = options.quick ? 1'000 : 4'000;
-    const FileSystemPtr opened = backend.open(name);
-    const Files files = fill(*opened, count);
-    const Stack stacks[] = {Stack::without_cache(opened), Stack::with_cache(opened, uint64_t{256} << 20)};
-    const Context ctx;
-    const auto draws = zipf_draws(count, 1.0, options.quick ? 1'000 : 5'000, 7);
-    const auto dirs = uniform_draws(static_cast<uint32_t>(files.dirs.size()), 200, 8);
-    const std::vector<uint32_t> once = {0};
-    const auto add = [&](std::string_view operation, const std::vector<uint32_t>& order,
-                         const std::function<bool(FileSystem&, uint32_t)>& call) {
-      const auto variant = [&](const Stack& stack) {
-        return [&] { return mean_us(order, [&](uint32_t i) { return call(*stack.top, i); }); };
-      };
-      const auto measurements = alternate(options.quick ? 3 : 7, {variant(stacks[0]), variant(stacks[1])});
-      report.add(fmt::format("{}_{}_us", backend.name, operation), median(measurements[0]));
-      report.add(fmt::format("{}_{}_cached_us", backend.name, operation), median(measurements[1]));
-      report.add_ratio(fmt::format("{}_{}_speedup", backend.name, operation), measurements[1], measurements[0]);
+void measure(const Storage& backend, const Options& options, Report& report) {
+  const TempDirectory dir;
+  const uint32_t count = options.quick ? 1'000 : 4'000;
+  const MountConfig mount = backend.create(dir.path());
+  const Stack stacks[] = {{mount, no_cache()}, {mount, memory_cache(uint64_t{256} << 20)}};
+  const Files files = fill(stacks[0].fs(), count);
+  const Context ctx;
+  const auto draws = zipf_draws(count, 1.0, options.quick ? 1'000 : 5'000, 7);
+  const auto dirs = uniform_draws(static_cast<uint32_t>(files.dirs.size()), 200, 8);
+  const std::vector<uint32_t> once = {0};
+  const auto add = [&](std::string_view operation, const std::vector<uint32_t>& order,
+                       const std::function<bool(FileSystem&, uint32_t)>& call) {
+    const auto variant = [&](const Stack& stack) {
+      return [&] { return mean_us(order, [&](uint32_t i) { return call(stack.fs(), i); }); };
     };
-    add("read", draws, [&](FileSystem& fs, uint32_t i) {
-      return fs.read(ctx, PathView::from_normal(files.paths[i]), 0, 0).has_value();
-    });
-    add("stat", draws,
-        [&](FileSystem& fs, uint32_t i) { return fs.stat(ctx, PathView::from_normal(files.paths[i])).has_value(); });
-    add("list", dirs,
-        [&](FileSystem& fs, uint32_t i) { return fs.read_dir(ctx, PathView::from_normal(files.dirs[i])).has_value(); });
-    add("tree", once, [&](FileSystem& fs, uint32_t) { return fs.tree(ctx, PathView(), {}).has_value(); });
-  }
-  std::filesystem::remove_all(name);
+    const auto measurements = alternate(options.quick ? 3 : 7, {variant(stacks[0]), variant(stacks[1])});
+    report.add(fmt::format("{}_{}_us", backend.name, operation), median(measurements[0]));
+    report.add(fmt::format("{}_{}_cached_us", backend.name, operation), median(measurements[1]));
+    report.add_ratio(fmt::format("{}_{}_speedup", backend.name, operation), measurements[1], measurements[0]);
+  };
+  add("read", draws, [&](FileSystem& fs, uint32_t i) {
+    return fs.read(ctx, PathView::from_normal(files.paths[i]), 0, 0).has_value();
+  });
+  add("stat", draws,
+      [&](FileSystem& fs, uint32_t i) { return fs.stat(ctx, PathView::from_normal(files.paths[i])).has_value(); });
+  add("list", dirs,
+      [&](FileSystem& fs, uint32_t i) { return fs.read_dir(ctx, PathView::from_normal(files.dirs[i])).has_value(); });
+  add("tree", once, [&](FileSystem& fs, uint32_t) { return fs.tree(ctx, PathView(), {}).has_value(); });
 }
 
 int run(int argc, char** argv) {
   const Options options = start(argc, argv);
   unpin_thread();  // the servers, the proxy and parallel readers inherit this thread's CPU set
   Report report("backends");
-  for (const Backend& backend : kBackends) measure(backend, options, report);
+  for (const Storage& backend : kBackends) measure(backend, options, report);
   measure_s3(options, report);
   report.print();
   return 0;

@@ -7,10 +7,9 @@
 #include <cstdlib>
 #include <thread>
 
-#include "bench/slow_file_system.h"
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backend.h"
 #include "ragfs/base/one_shot_event.h"
 
 namespace ragfs::bench {
@@ -18,6 +17,36 @@ namespace {
 
 constexpr int kReaders = 1'000;
 constexpr int64_t kBackendMs = 20;
+
+// A read-only backend in which every path that starts with "/cold" is a file. Delays and counts their reads.
+class SlowBackend final : public Backend {
+ public:
+  SlowBackend() { traits_.identity = "slow"; }
+  uint64_t reads() const { return reads_.load(); }
+
+  Result<FileContent> read(const Context&, PathView path, const ReadRange&) override {
+    if (!path.text().starts_with("/cold")) return fail(ErrorCode::not_found, std::string(path.text()));
+    ++reads_;
+    std::this_thread::sleep_for(std::chrono::milliseconds(kBackendMs));
+    FileContent content{.data = Bytes::copy(std::string(4096, 'v'))};
+    content.meta.size = content.data.size();
+    content.meta.version = "1";
+    content.meta.cacheable = true;
+    return content;
+  }
+  Result<FileStatus> stat(const Context&, PathView) override { return unsupported(); }
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView) override { return unsupported(); }
+  Result<WriteResult> write(const Context&, PathView, std::string_view, uint64_t, WriteFlag) override {
+    return unsupported();
+  }
+  FlaggedResult<void> mkdir(const Context&, PathView, uint32_t) override { return unsupported(); }
+  FlaggedResult<void> remove(const Context&, PathView) override { return unsupported(); }
+  FlaggedResult<void> rename(const Context&, PathView, PathView, RenameSource) override { return unsupported(); }
+
+ private:
+  static std::unexpected<Error> unsupported() { return fail(ErrorCode::not_supported, "the benchmark only reads"); }
+  std::atomic<uint64_t> reads_{0};
+};
 
 // Calls `read(i)` on kReaders threads simultaneously. Returns the 99th percentile of the latency in milliseconds.
 double p99_ms_of(const std::function<void(int)>& read) {
@@ -56,19 +85,16 @@ double floor_ms() {
 int run(int argc, char** argv) {
   const Options options = start(argc, argv);
   const int rounds = options.quick ? 5 : 25;
-  auto memory = MemFileSystem::open({});
-  if (!memory) return 1;
-  auto slow = std::make_shared<SlowFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)), kBackendMs);
-  Stack stack = Stack::with_cache(slow, uint64_t{64} << 20);
+  const auto slow = std::make_shared<SlowBackend>();
+  const Stack stack({.type = "custom", .custom_backend = slow}, memory_cache(uint64_t{64} << 20));
   std::vector<double> p99_ms;
   std::vector<double> floors_ms;
   std::vector<double> reads;
   for (int round = 0; round < rounds; ++round) {
     const std::string path = fmt::format("/cold{}", round);
-    (void)slow->inner().write(Context(), PathView::from_normal(path), std::string(4096, 'v'), 0, WriteFlag::create);
     const uint64_t before = slow->reads();
     p99_ms.push_back(p99_ms_of([&](int) {
-      if (!stack.top->read(Context(), PathView::from_normal(path), 0, 0)) std::abort();
+      if (!stack.fs().read(Context(), PathView::from_normal(path), 0, 0)) std::abort();
     }));
     reads.push_back(static_cast<double>(slow->reads() - before));
     floors_ms.push_back(floor_ms());

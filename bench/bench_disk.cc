@@ -3,8 +3,8 @@
 // - Hit latency compared with a plain pread: random reads on one thread, with O_DIRECT and from the page cache.
 // - Write throughput compared with fio: 32 MiB buckets, against 1 MiB blocks with an fdatasync after every 32.
 // - Recovery time.
-// - Hit rates with and without the admission filter, for 5,000 blocks in memory and 50,000 on disk. This replays the
-//   trace in RAGFS_BENCH_TRACE (JSON lines, optionally zstd-compressed), and is skipped if that is not set.
+// - Hit rates for 5,000 blocks in memory and 50,000 on disk. This replays the trace in RAGFS_BENCH_TRACE
+//   (JSON lines, optionally zstd-compressed), and is skipped if that is not set.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -174,15 +174,13 @@ std::vector<uint32_t> read_trace(size_t limit) {
   return blocks;
 }
 
-void replay(Report& report, const ScratchDirectory& scratch, const std::vector<uint32_t>& trace, bool filter) {
-  const std::string label = filter ? "second_touch" : "all";
+void replay(Report& report, const ScratchDirectory& scratch, const std::vector<uint32_t>& trace) {
   constexpr uint64_t kBlock = 4096;
   SecondTierConfig config;
-  config.disks = {{.directory = scratch.sub("trace_" + label),
+  config.disks = {{.directory = scratch.sub("trace"),
                    .capacity_bytes = 50'000 * kBlock,
                    .bucket_bytes = uint64_t{4} << 20,
                    .min_free_bytes = 0}};
-  config.admit_all = !filter;
   config.flush_ms = 100;
   auto second = SecondTier::open(config, {});
   if (!second) die(second.error().text());
@@ -205,9 +203,9 @@ void replay(Report& report, const ScratchDirectory& scratch, const std::vector<u
   }
   const auto total = static_cast<double>(trace.size());
   const uint64_t written = (*second)->shards()[0]->disk()->count(DiskCounter::records_written);
-  report.add(fmt::format("trace_{}_dram_hits", label), static_cast<double>(dram_hits) / total);
-  report.add(fmt::format("trace_{}_disk_hits", label), static_cast<double>(disk_hits) / total);
-  report.add(fmt::format("trace_{}_writes_per_disk_hit", label),
+  report.add("trace_dram_hits", static_cast<double>(dram_hits) / total);
+  report.add("trace_disk_hits", static_cast<double>(disk_hits) / total);
+  report.add("trace_writes_per_disk_hit",
              disk_hits == 0 ? 0 : static_cast<double>(written) / static_cast<double>(disk_hits));
   (*second)->close(Deadline::in_ms(60'000));
 }
@@ -224,10 +222,7 @@ int run(int argc, char** argv) {
   fills(report, scratch, options.quick ? 256 : 512);
   recovery(report, scratch, options.quick ? 200'000 : 1'000'000);
   const auto trace = read_trace(options.quick ? 100'000 : SIZE_MAX);
-  if (!trace.empty()) {
-    replay(report, scratch, trace, true);
-    replay(report, scratch, trace, false);
-  }
+  if (!trace.empty()) replay(report, scratch, trace);
   report.print();
   return 0;
 }

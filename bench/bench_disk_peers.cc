@@ -46,7 +46,6 @@ struct Load {
 void run_ours(const std::string& directory, const Load& load, Measurements& measurements) {
   SecondTierConfig config;
   config.disks = {{.directory = directory, .capacity_bytes = uint64_t{4} << 30, .min_free_bytes = 0}};
-  config.admit_all = true;
   auto second = SecondTier::open(config, {}).value();
   const auto memory = MemoryTier::create({.capacity_bytes = 8 << 20, .max_objects = 64, .sink = second.get()}).value();
   second->attach(*memory);

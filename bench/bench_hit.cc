@@ -1,4 +1,4 @@
-// Cache hit latency through the full stack, compared with RocksDB's HyperClockCache (65,536 files of 4 KiB, Zipf 1.0).
+// Cache hit latency in a local directory, compared with RocksDB's HyperClockCache (65,536 files of 4 KiB, Zipf 1.0).
 //
 // All variants look up the same paths in the same order and read the first byte of the value. HyperClockCache accepts
 // only 16-byte keys, so its lookup includes the XXH3-128 hash of the path; the *_prehashed results exclude it. The
@@ -15,7 +15,7 @@
 
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/hash.h"
 
 namespace ragfs::bench {
 namespace {
@@ -75,26 +75,23 @@ constexpr size_t kSampleEvery = 61;
 class RagfsCache {
  public:
   RagfsCache() {
-    auto memory = MemFileSystem::open({});
-    if (!memory) die(memory.error().text());
-    stack_ = Stack::with_cache(std::shared_ptr<FileSystem>(*std::move(memory)), uint64_t{600} << 20);
     value_.assign(kFileBytes, 'v');
     for (uint32_t i = 0; i < kFiles; ++i) {
       paths_.add(path_of(i));
       const PathView path = PathView::from_normal(paths_.back());
-      if (!stack_.top->ensure_parent_dirs(ctx_, path, kDefaultDirMode)) die("cannot create a directory");
-      if (!stack_.top->write(ctx_, path, value_, 0, WriteFlag::create)) die("a write failed");
+      if (!stack_.fs().ensure_parent_dirs(ctx_, path, kDefaultDirMode)) die("cannot create a directory");
+      if (!stack_.fs().write(ctx_, path, value_, 0, WriteFlag::create)) die("a write failed");
     }
   }
   // Adds invalidation records for unrelated paths of the same accounts. A failed mutation leaves records too.
   void add_records() {
     for (uint32_t i = 0; i < kSubtreeRecords; ++i) {
       const std::string path = fmt::format("/acct{:02}/resources/old{:03}/x{:06}", i % 16, i / 16 % 64, i);
-      if (!stack_.cached->invalidate(ctx_, PathView::from_normal(path))) die("an invalidation failed");
+      if (!stack_.cache().invalidate(PathView::from_normal(path))) die("an invalidation failed");
     }
     for (uint32_t i = 0; i < kPathRecords; ++i) {
       const std::string path = fmt::format("/acct{:02}/resources/old{:03}/y{:06}", i % 16, i / 16 % 64, i);
-      if (stack_.cached->truncate(ctx_, PathView::from_normal(path), 0)) die("a missing file was truncated");
+      if (stack_.fs().truncate(ctx_, PathView::from_normal(path), 0)) die("a missing file was truncated");
     }
   }
   void run(const Draws& draws, bool mutates, Timing& timing) {
@@ -106,13 +103,13 @@ class RagfsCache {
       if (mutates && i % kReadsPerMutation == 0) {
         const int64_t mutation_ns = now_ns();
         const PathView path = PathView::from_normal(paths_[draws[(i + 7) % draws.size()]]);
-        if (!stack_.top->write(ctx, path, value_, 0, WriteFlag::create)) die("a write failed");
+        if (!stack_.fs().write(ctx, path, value_, 0, WriteFlag::create)) die("a write failed");
         excluded_ns += now_ns() - mutation_ns;
       }
       paths_.prefetch(draws, i);
       const bool sampled = i % kSampleEvery == 0;
       const int64_t hit_ns = sampled ? now_ns() : 0;
-      const Result<Bytes> found = stack_.top->read(ctx, PathView::from_normal(paths_[draws[i]]), 0, 0);
+      const Result<Bytes> found = stack_.fs().read(ctx, PathView::from_normal(paths_[draws[i]]), 0, 0);
       if (!found) die("a read failed");
       sum += static_cast<unsigned char>(*found->data());
       if (sampled) timing.samples_ns.push_back(static_cast<double>(now_ns() - hit_ns));
@@ -120,11 +117,12 @@ class RagfsCache {
     keep(sum);
     timing.mean_ns = static_cast<double>(now_ns() - start_ns - excluded_ns) / static_cast<double>(draws.size());
   }
-  uint64_t misses() const { return stack_.cached->count(CacheCounter::file_miss); }
+  uint64_t misses() const { return stack_.count("file_miss"); }
 
  private:
   Context ctx_;
-  Stack stack_;
+  TempDirectory root_;
+  Stack stack_{local_mount(root_.path()), memory_cache(uint64_t{600} << 20)};
   StringArray paths_;
   std::string value_;
 };

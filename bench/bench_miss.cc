@@ -1,33 +1,22 @@
 // Cache miss latency on local files in the page cache, with and without a fill, compared with open + read + close.
 //
-// Uses 4 KiB files. Without a fill: the files exceed max_file_size_bytes, so a read stores nothing. With a fill: a new
-// epoch starts before each pass, so every read misses and stores the file.
+// Uses 4 KiB files. Without a fill: the files exceed max_file_size_bytes, so a read stores nothing. With a fill: the
+// cache is flushed before each pass, so every read misses and stores the file.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
 #include <chrono>
 #include <cstdlib>
-#include <filesystem>
 #include <thread>
 
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/local/local_file_system.h"
 
 namespace ragfs::bench {
 namespace {
 
 constexpr size_t kFileBytes = 4096;
-
-std::shared_ptr<FileSystem> open_local(const std::string& root) {
-  LocalConfig config;
-  config.durability = Durability::none;
-  config.root_dir = root;
-  auto local = LocalFileSystem::open(config);
-  if (!local) std::abort();
-  return std::shared_ptr<FileSystem>(*std::move(local));
-}
 
 // Returns the median latency of `operation` in nanoseconds.
 template <typename Operation>
@@ -46,26 +35,24 @@ int run(int argc, char** argv) {
   const Options options = start(argc, argv);
   const uint32_t files = options.quick ? 2'000 : 10'000;
   const int passes = options.quick ? 7 : 31;
-  char name[] = "/tmp/ragfs_bench_XXXXXX";
-  if (::mkdtemp(name) == nullptr) return 1;
-  const std::string root = name;
+  const TempDirectory root;
   std::vector<std::string> host_paths;
   std::vector<std::string> paths;
-  const auto plain = open_local(root);
+  const Stack plain(local_mount(root.path()), no_cache());
   const Context ctx;
   for (uint32_t i = 0; i < files; ++i) {
     paths.push_back(fmt::format("/d{:02}/f{:05}.md", i % 50, i));
-    host_paths.push_back(root + paths.back());
+    host_paths.push_back(root.path() + paths.back());
     const PathView path = PathView::from_normal(paths.back());
-    (void)plain->ensure_parent_dirs(ctx, path, kDefaultDirMode);
-    if (!plain->write(ctx, path, std::string(kFileBytes, 'v'), 0, WriteFlag::create)) return 1;
+    (void)plain.fs().ensure_parent_dirs(ctx, path, kDefaultDirMode);
+    if (!plain.fs().write(ctx, path, std::string(kFileBytes, 'v'), 0, WriteFlag::create)) return 1;
   }
   // Measure the common case. Files that changed in the last two seconds take a slower path (stable_read.h).
   std::this_thread::sleep_for(std::chrono::milliseconds(2'100));
-  CachedMountConfig no_fill;
-  no_fill.policy.max_file_size_bytes = kFileBytes - 1;
-  Stack misses = Stack::with_cache(open_local(root), uint64_t{128} << 20, no_fill);
-  Stack fills = Stack::with_cache(open_local(root), uint64_t{128} << 20);
+  CacheConfig cache = memory_cache(uint64_t{128} << 20);
+  Stack fills(local_mount(root.path()), cache);
+  cache.max_file_size_bytes = kFileBytes - 1;
+  Stack misses(local_mount(root.path()), cache);
   const auto order = uniform_draws(files, files, 3);
   std::vector<uint32_t> sequential(files);
   for (uint32_t i = 0; i < files; ++i) sequential[i] = i;
@@ -78,7 +65,7 @@ int run(int argc, char** argv) {
   };
   const auto read_through = [&](Stack& stack) {
     return [&](uint32_t i) {
-      const auto found = stack.top->read(ctx, PathView::from_normal(paths[i]), 0, 0);
+      const auto found = stack.fs().read(ctx, PathView::from_normal(paths[i]), 0, 0);
       if (!found || found->size() != kFileBytes) std::abort();
       keep(found->data()[0]);
     };
@@ -86,7 +73,7 @@ int run(int argc, char** argv) {
   const auto measurements = alternate(
       passes, {[&] { return p50_ns(order, read_directly); }, [&] { return p50_ns(order, read_through(misses)); },
                [&] {
-                 if (!fills.domain->new_epoch()) std::abort();
+                 if (!fills.cache().flush(Deadline::never())) std::abort();
                  return p50_ns(sequential, read_through(fills));
                }});
   Report report("miss");
@@ -96,7 +83,6 @@ int run(int argc, char** argv) {
   report.add_ratio("ratio_p50", measurements[0], measurements[1]);
   report.add_ratio("ratio_fill_p50", measurements[0], measurements[2]);
   report.print();
-  std::filesystem::remove_all(root);
   return 0;
 }
 

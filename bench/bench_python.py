@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
 sys.path[:0] = [str(TESTS), str(TESTS.parent)]
 import upstream  # noqa: E402
+from redis_server import RedisServer  # noqa: E402
 
 NO_SYNC = "python:\n  durability: none\n"  # upstream does not sync either
 PYTHON = "/usr/bin/python3"
@@ -43,8 +44,9 @@ def measure(root: str, rounds: int) -> dict:
     oracle.stand_in_for_openviking()
     import ragfs_python
     config = {"service_name": "bench"}
-    if library := os.environ.get("RAGFS_BENCH_LIBRARY"):  # upstream's module with an in-process cache
-        config["cache"] = {"enabled": True, "provider": "dynamic", "dynamic": {"library": library}}
+    if url := os.environ.get("RAGFS_BENCH_REDIS"):  # upstream's module with its cache
+        config["cache"] = {"enabled": True, "runtime_enabled": True, "provider": "redis",
+                           "redis": {"endpoints": [url], "command_timeout_ms": 5000}}
     client = ragfs_python.RAGFSBindingClient(config=config)
     client.mount("localfs", "/local", {"local_dir": root})
     files = [f"/local/{path.relative_to(root)}" for path in sorted(Path(root).rglob("*.md"))]
@@ -93,8 +95,8 @@ def measure(root: str, rounds: int) -> dict:
         "thread_1": round(1e6 / reads_per_second(1), 2), "thread_2": round(1e6 / reads_per_second(2), 2)}
 
 
-def run(module: Path, root: str, rounds: int, config: str, library: str) -> dict:
-    env = {**os.environ, "PYTHONPATH": f"{module}:{TESTS}", "RAGFS_CONFIG": config, "RAGFS_BENCH_LIBRARY": library}
+def run(module: Path, root: str, rounds: int, config: str, redis_url: str) -> dict:
+    env = {**os.environ, "PYTHONPATH": f"{module}:{TESTS}", "RAGFS_CONFIG": config, "RAGFS_BENCH_REDIS": redis_url}
     result = subprocess.run([PYTHON, __file__, "--measure", root, str(rounds)], env=env, capture_output=True, text=True,
                           check=False)
     if result.returncode != 0:
@@ -109,19 +111,19 @@ def main() -> None:
     quick = "--quick" in sys.argv
     source = next((word for word in sys.argv[1:] if not word.startswith("--")), None)
     ours, upstream_dir = ROOT / "build" / "release" / "python", upstream.directory()
-    with tempfile.TemporaryDirectory() as work:
+    with tempfile.TemporaryDirectory() as work, RedisServer() as redis:
         config = Path(work, "ragfs.yaml")
         config.write_text(NO_SYNC)
-        library = str(ROOT / "build" / "release" / "libragfs_openviking.so")
-        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", library),
+        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", redis.url),
                  "ours_default": (ours, "", ""), "ours_cached": (ours, str(config), "")}
         results = {kind: [] for kind in kinds}
         for number in range(3 if quick else 5):
-            for kind, (module, file, provider) in kinds.items():
+            for kind, (module, file, redis_url) in kinds.items():
                 root = Path(work, f"{kind}{number}")
                 make_tree(root, source)
-                results[kind].append(run(module, str(root), 1 if quick else 3, file, provider))
+                results[kind].append(run(module, str(root), 1 if quick else 3, file, redis_url))
                 shutil.rmtree(root)
+                redis.cli("FLUSHALL")
     table = {kind: {call: statistics.median(run[call] for run in runs) for call in runs[0]}
              for kind, runs in results.items()}
     print("Microseconds. The last two columns divide upstream's times, without and with a cache, by ours_cached.")
@@ -129,7 +131,7 @@ def main() -> None:
     for call in table["upstream"]:
         row = [table[kind][call] for kind in kinds]
         print(f"{call:12}" + "".join(f"{us:17.1f}" for us in row) + f"{row[0] / row[-1]:8.1f}{row[1] / row[-1]:8.1f}")
-    peers = {"hit_vs_uncached": ("upstream", "read"), "hit_vs_memory": ("upstream_cached", "read"),
+    peers = {"hit_vs_uncached": ("upstream", "read"), "hit_vs_redis": ("upstream_cached", "read"),
              **{f"{call}_speedup": ("upstream", call) for call in table["upstream"]}}
     ratios, spread = {}, {}
     for key, (peer, call) in peers.items():

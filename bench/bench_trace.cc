@@ -13,7 +13,6 @@
 #include <array>
 #include <chrono>
 #include <cstdlib>
-#include <filesystem>
 #include <functional>
 #include <map>
 #include <random>
@@ -25,7 +24,10 @@
 #include "bench/policies.h"
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/cache/cached_file_system.h"
+#include "ragfs/fs/backend_file_system.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
 
 namespace ragfs::bench {
 namespace {
@@ -47,12 +49,9 @@ std::string env_or_empty(const char* name) {
 class TempTree {
  public:
   explicit TempTree(const Tree& tree) {
-    std::string name = std::filesystem::temp_directory_path() / "ragfs-trace-XXXXXX";
-    if (::mkdtemp(name.data()) == nullptr) std::abort();
-    directory_ = name;
-    auto backend = LocalFileSystem::open({.root_dir = directory_, .durability = Durability::none});
-    if (!backend) die("open", directory_, backend.error());
-    backend_ = std::shared_ptr<FileSystem>(*std::move(backend));
+    auto backend = LocalBackend::open({.root_dir = directory_.path(), .durability = Durability::none});
+    if (!backend) die("open", directory_.path(), backend.error());
+    backend_ = std::make_shared<BackendFileSystem>(*std::move(backend));
     const Context ctx;
     for (const PageFile& file : tree.files) {
       const PathView path = PathView::from_normal(file.path);
@@ -61,13 +60,11 @@ class TempTree {
       if (!written) die("write", file.path, written.error());
     }
   }
-  TempTree(const TempTree&) = delete;
-  TempTree& operator=(const TempTree&) = delete;
-  ~TempTree() { std::filesystem::remove_all(directory_); }
   std::shared_ptr<FileSystem> backend() const { return backend_; }
+  MountConfig mount() const { return local_mount(directory_.path()); }
 
  private:
-  std::string directory_;
+  TempDirectory directory_;
   std::shared_ptr<FileSystem> backend_;
 };
 
@@ -75,12 +72,11 @@ class TempTree {
 class Recorder {
  public:
   // The run uses `unlimited`, a cache that never evicts. The record is corrected so that a policy without a limit
-  // has exactly the same hits.
-  explicit Recorder(std::shared_ptr<CachedFileSystem> unlimited) : unlimited_(std::move(unlimited)) {}
+  // has exactly the same hits. Only get() uses it.
+  explicit Recorder(const Stack& unlimited) : unlimited_(unlimited) {}
 
   void get(const std::string& key, size_t payload_bytes) {
-    const uint64_t misses =
-        unlimited_->count(CacheCounter::file_miss) + unlimited_->count(CacheCounter::directory_miss);
+    const uint64_t misses = unlimited_.count("file_miss") + unlimited_.count("directory_miss");
     if (std::exchange(misses_, misses) != misses) {
       drop(key);
     } else if (!ids_.contains(key) || dropped_.contains(ids_[key])) {
@@ -124,7 +120,7 @@ class Recorder {
     accesses_.push_back({id, static_cast<uint32_t>(payload_bytes + key.size() + kObjectOverheadBytes), kind});
     dropped_.erase(id);
   }
-  std::shared_ptr<CachedFileSystem> unlimited_;
+  const Stack& unlimited_;
   uint64_t misses_ = 0;
   std::map<std::string, uint32_t> ids_;
   std::set<uint32_t> dropped_;
@@ -224,14 +220,9 @@ class Runner {
   Context ctx_;
 };
 
-double hit_ratio_of(const CachedFileSystem& cached) {
-  const auto sum = [&](std::initializer_list<CacheCounter> counters) {
-    uint64_t all = 0;
-    for (const CacheCounter counter : counters) all += cached.count(counter);
-    return static_cast<double>(all);
-  };
-  const double hits = sum({CacheCounter::file_hit, CacheCounter::directory_hit});
-  return hits / (hits + sum({CacheCounter::file_miss, CacheCounter::directory_miss}));
+double hit_ratio_of(const Stack& stack) {
+  const auto hits = static_cast<double>(stack.count("file_hit") + stack.count("directory_hit"));
+  return hits / (hits + static_cast<double>(stack.count("file_miss") + stack.count("directory_miss")));
 }
 
 void add_times(Report& report, const std::string& suffix, const Latencies& times) {
@@ -245,18 +236,18 @@ void add_times(Report& report, const std::string& suffix, const Latencies& times
 
 Recorder record_accesses(Report& report, const Tree& tree, const std::vector<Call>& calls) {
   const TempTree files(tree);
-  const Stack stack = Stack::with_cache(files.backend(), (uint64_t{256} << 20) + 2 * tree.bytes);
-  Recorder recorder(stack.cached);
-  Runner(*stack.top, nullptr, &recorder).run(calls);
-  report.add("hit_ratio_unlimited", hit_ratio_of(*stack.cached));
+  const Stack stack(files.mount(), memory_cache((uint64_t{256} << 20) + 2 * tree.bytes));
+  Recorder recorder(stack);
+  Runner(stack.fs(), nullptr, &recorder).run(calls);
+  report.add("hit_ratio_unlimited", hit_ratio_of(stack));
   report.add("lru_hit_ratio_unlimited", lru_hit_ratio(recorder.accesses(), UINT64_MAX));
   return recorder;
 }
 
 // The size of the cached objects, without the index, allocation rounding and fragmentation.
-uint64_t object_bytes(const Stack& stack) {
+uint64_t object_bytes(CacheProvider& provider) {
   uint64_t bytes = 0;
-  (void)stack.provider->erase_if(  // only visits
+  (void)provider.erase_if(  // only visits
       [&](std::string_view key, std::string_view value) {
         bytes += Entry::bytes_for(key.size(), value.size());
         return false;
@@ -273,14 +264,15 @@ void compare_policies(Report& report, const Tree& tree, const std::vector<Call>&
   for (const int divisor : {8, 4, 2, 1}) {
     const uint64_t budget = std::max(recorder.working_set_bytes() / divisor, MemoryTierConfig::kMinCapacityBytes);
     const TempTree files(tree);
-    const Stack stack = Stack::with_cache(files.backend(), budget);
+    const std::shared_ptr<CacheProvider> provider = EmbeddedProvider::create({.dram_bytes = budget}).value();
+    const Stack stack(files.mount(), custom_cache(provider));
     Latencies times;
     uint64_t usable = 0;
     size_t done = 0;
-    Runner(*stack.top, &times, nullptr).run(calls, [&] {
-      if (++done % kCallsPerSample == 0) usable = std::max(usable, object_bytes(stack));
+    Runner(stack.fs(), &times, nullptr).run(calls, [&] {
+      if (++done % kCallsPerSample == 0) usable = std::max(usable, object_bytes(*provider));
     });
-    const double ours = hit_ratio_of(*stack.cached);
+    const double ours = hit_ratio_of(stack);
     const double lru = lru_hit_ratio(recorder.accesses(), usable);
     const double lfu = lfu_hit_ratio(recorder.accesses(), usable);
     vs_lru.push_back(ours / lru);
@@ -311,18 +303,18 @@ void measure_loop(Report& report) {
     tree.bytes += tree.files.back().size;
   }
   const TempTree files(tree);
-  CachedMountConfig mount;
+  MountConfig mount = files.mount();
   mount.cached_grep = true;  // as for S3
-  const Stack stack = Stack::with_cache(files.backend(), kCapacityBytes, mount);
+  const Stack stack(mount, memory_cache(kCapacityBytes));
   GrepOptions options;
   options.pattern = "absent";
   options.recursive = true;
   std::vector<double> ratios;
   for (int pass = 1; pass <= kPasses; ++pass) {
-    const uint64_t before = stack.cached->count(CacheCounter::file_miss);
-    const auto done = stack.top->grep(Context(), PathView(), options, [](const auto&) { return true; });
+    const uint64_t before = stack.count("file_miss");
+    const auto done = stack.fs().grep(Context(), PathView(), options, [](const auto&) { return true; });
     if (!done) die("grep", "/", done.error());
-    const auto misses = static_cast<double>(stack.cached->count(CacheCounter::file_miss) - before);
+    const auto misses = static_cast<double>(stack.count("file_miss") - before);
     const double ratio = 1 - misses / static_cast<double>(tree.files.size());
     report.add(fmt::format("loop_hit_ratio_pass_{}", pass), ratio);  // 0 in pass 1 shows that grep uses the cache
     if (pass > 1) ratios.push_back(ratio);
@@ -330,37 +322,47 @@ void measure_loop(Report& report) {
   report.add("loop_hit_ratio", std::ranges::min(ratios));
 }
 
-// One variant of the prefetch comparison, with its own files, cache and latency samples.
+// One variant of the prefetch comparison, with its own files, cache and latency samples. It uses no Instance, because
+// the time between turns is simulated.
 class PrefetchVariant {
  public:
   PrefetchVariant(const Tree& tree, uint64_t budget, bool prefetch)
-      : files_(tree), stack_(Stack::with_cache(files_.backend(), budget, {}, prefetch_config(prefetch), clock_)) {}
+      : files_(tree),
+        domain_(std::make_shared<CoherenceDomain>(domain_config(prefetch),
+                                                  EmbeddedProvider::create({.dram_bytes = budget}).value(), clock_)),
+        cached_(files_.backend(), domain_, CachedMountConfig()) {}
 
   // Runs the calls of one agent turn, optionally with a pause before each call.
   void run_turn(const std::vector<Call>& calls, bool with_think_time) {
     constexpr int64_t kTurnMs = 5'000;  // simulated time between turns
     constexpr std::chrono::microseconds kThinkTime{500};
     clock_.advance_ms(kTurnMs);
-    Runner(*stack_.top, &times_, nullptr).run(calls, [&] {
+    Runner(cached_, &times_, nullptr).run(calls, [&] {
       if (with_think_time) std::this_thread::sleep_for(kThinkTime);
     });
     // Pending prefetches must not disturb the next variant.
-    if (PrefetchExecutor* const executor = stack_.domain->prefetch_executor())
+    if (PrefetchExecutor* const executor = domain_->prefetch_executor())
       (void)executor->wait_until_idle(Deadline::in_ms(kTurnMs));
   }
   const Latencies& times() const { return times_; }
-  double hit_ratio() const { return hit_ratio_of(*stack_.cached); }
-  double count(CacheCounter counter) const { return static_cast<double>(stack_.cached->count(counter)); }
+  double hit_ratio() const {
+    const double hits = count(CacheCounter::file_hit) + count(CacheCounter::directory_hit);
+    return hits / (hits + count(CacheCounter::file_miss) + count(CacheCounter::directory_miss));
+  }
+  double count(CacheCounter counter) const { return static_cast<double>(cached_.count(counter)); }
 
  private:
-  static PrefetchConfig prefetch_config(bool prefetch) {
-    PrefetchConfig config;
-    config.enabled = prefetch;
+  static CoherenceConfig domain_config(bool prefetch) {
+    CoherenceConfig config;
+    config.prefetch.enabled = prefetch;
+    config.sweep_interval_ms = 0;  // in simulated time, sweeps would be far too frequent
+    config.sweep_records = SIZE_MAX;
     return config;
   }
   ManualClock clock_;
   TempTree files_;
-  Stack stack_;
+  std::shared_ptr<CoherenceDomain> domain_;
+  CachedFileSystem cached_;
   Latencies times_;
 };
 
@@ -426,9 +428,9 @@ int run(int argc, char** argv) {
   const Recorder recorder = record_accesses(report, tree, calls);
   {
     const TempTree files(tree);
-    const Stack stack = Stack::without_cache(files.backend());
+    const Stack stack(files.mount(), no_cache());
     Latencies times;
-    Runner(*stack.top, &times, nullptr).run(calls);
+    Runner(stack.fs(), &times, nullptr).run(calls);
     add_times(report, "_uncached", times);
   }
   const uint64_t working_set = recorder.working_set_bytes();

@@ -3,31 +3,18 @@
 // An overwrite replaces a whole 4 KiB file. The import writes 10,000 new files to an empty directory. The benchmark
 // then rereads a previously hot working set to check that the import did not evict it.
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <cstdlib>
-#include <filesystem>
 
 #include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/local/local_file_system.h"
 
 namespace ragfs::bench {
 namespace {
 
-std::shared_ptr<FileSystem> open_local(const std::string& root) {
-  std::filesystem::create_directories(root);
-  LocalConfig config;
-  config.durability = Durability::none;
-  config.root_dir = root;
-  auto local = LocalFileSystem::open(config);
-  if (!local) std::abort();
-  return std::shared_ptr<FileSystem>(*std::move(local));
-}
-
 void write(Stack& stack, std::string_view path, std::string_view data) {
   const Context ctx;
-  if (!stack.top->write(ctx, PathView::from_normal(path), data, 0, WriteFlag::create)) std::abort();
+  if (!stack.fs().write(ctx, PathView::from_normal(path), data, 0, WriteFlag::create)) std::abort();
 }
 
 double overwrite_p50_ns(Stack& stack, const std::vector<std::string>& paths, std::string_view data) {
@@ -43,7 +30,7 @@ double overwrite_p50_ns(Stack& stack, const std::vector<std::string>& paths, std
 double import_ms(Stack& stack, const std::string& dir, size_t files, std::string_view data) {
   const Context ctx;
   const int64_t start_ns = now_ns();
-  (void)stack.top->mkdir(ctx, PathView::from_normal(dir), kDefaultDirMode);
+  (void)stack.fs().mkdir(ctx, PathView::from_normal(dir), kDefaultDirMode);
   for (size_t i = 0; i < files; ++i) write(stack, fmt::format("{}/f{:05}.md", dir, i), data);
   return static_cast<double>(now_ns() - start_ns) / 1e6;
 }
@@ -54,12 +41,11 @@ int run(int argc, char** argv) {
   const size_t import_files = options.quick ? 2'000 : 10'000;
   constexpr size_t kFiles = 1'000;
   constexpr size_t kWorkingSet = 2'000;
-  char name[] = "/tmp/ragfs_bench_XXXXXX";
-  if (::mkdtemp(name) == nullptr) return 1;
-  const std::string root = name;
-  Stack plain = Stack::without_cache(open_local(root + "/plain"));
+  const TempDirectory plain_root;
+  const TempDirectory cached_root;
+  Stack plain(local_mount(plain_root.path()), no_cache());
   // Room for the working set and about a third of the import.
-  Stack cached = Stack::with_cache(open_local(root + "/cached"), uint64_t{24} << 20);
+  Stack cached(local_mount(cached_root.path()), memory_cache(uint64_t{24} << 20));
   const std::string data(4096, 'v');
   std::vector<std::string> paths;
   for (size_t i = 0; i < kFiles; ++i) paths.push_back(fmt::format("/f{:05}.md", i));
@@ -72,15 +58,15 @@ int run(int argc, char** argv) {
     write(cached, hot.back(), data);
   }
   for (int pass = 0; pass < 3; ++pass) {
-    for (const std::string& path : hot) (void)cached.top->read(ctx, PathView::from_normal(path), 0, 0);
+    for (const std::string& path : hot) (void)cached.fs().read(ctx, PathView::from_normal(path), 0, 0);
   }
   int round = 0;
   const auto imports = alternate(
       options.quick ? 3 : 5, {[&] { return import_ms(plain, fmt::format("/in{}", round++), import_files, data); },
                               [&] { return import_ms(cached, fmt::format("/in{}", round++), import_files, data); }});
-  const uint64_t hits_before = cached.cached->count(CacheCounter::file_hit);
-  for (const std::string& path : hot) (void)cached.top->read(ctx, PathView::from_normal(path), 0, 0);
-  const uint64_t hits = cached.cached->count(CacheCounter::file_hit) - hits_before;
+  const uint64_t hits_before = cached.count("file_hit");
+  for (const std::string& path : hot) (void)cached.fs().read(ctx, PathView::from_normal(path), 0, 0);
+  const uint64_t hits = cached.count("file_hit") - hits_before;
   Report report("write");
   report.add("uncached_p50_ns", median(overwrites[0]));
   report.add("cached_p50_ns", median(overwrites[1]));
@@ -91,7 +77,6 @@ int run(int argc, char** argv) {
   report.add_ratio("import_ratio", imports[0], imports[1]);
   report.add("working_set_hit_rate_after_import", static_cast<double>(hits) / static_cast<double>(kWorkingSet));
   report.print();
-  std::filesystem::remove_all(root);
   return 0;
 }
 

@@ -11,25 +11,19 @@
 #include <utility>
 #include <vector>
 
+#include "bench/stack.h"
 #include "bench/support.h"
-#include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/cache/cached_file_system.h"
-#include "ragfs/providers/embedded/embedded_provider.h"
 
 namespace ragfs::bench {
 
-// A cached memfs whose files are all cached in this process's memory.
+// A local directory whose files are all cached in this process's memory.
 class CachedFiles {
  public:
-  CachedFiles(std::shared_ptr<CacheProvider> provider, std::shared_ptr<CacheProvider> near) {
-    const auto backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
-    domain_ =
-        std::make_shared<CoherenceDomain>(CoherenceConfig{}, std::move(provider), Clock::system(), std::move(near));
-    files_ = std::make_shared<CachedFileSystem>(backend, domain_, CachedMountConfig{});
+  explicit CachedFiles(CacheConfig cache) : stack_(local_mount(root_.path()), std::move(cache)) {
     const std::string value(4096, 'v');
     for (int i = 0; i < kFiles; ++i) {
       paths_.push_back(Path::parse(fmt::format("/f{}", i)).value());
-      (void)files_->write(Context(), paths_.back(), value, 0, WriteFlag::create).value();
+      (void)stack_.fs().write(Context(), paths_.back(), value, 0, WriteFlag::create).value();
     }
     (void)hit_ns(kFiles);
   }
@@ -38,7 +32,7 @@ class CachedFiles {
     const Context ctx;
     const int64_t start_ns = now_ns();
     for (int i = 0; i < reads; ++i) {
-      const auto content = files_->read(ctx, paths_[static_cast<size_t>(i % kFiles)], 0, 0);
+      const auto content = stack_.fs().read(ctx, paths_[static_cast<size_t>(i % kFiles)], 0, 0);
       keep(content.value().data()[0]);
     }
     return static_cast<double>(now_ns() - start_ns) / reads;
@@ -47,19 +41,15 @@ class CachedFiles {
  private:
   static constexpr int kFiles = 1'000;
   std::vector<Path> paths_;
-  std::shared_ptr<CoherenceDomain> domain_;
-  std::shared_ptr<CachedFileSystem> files_;
+  TempDirectory root_;
+  Stack stack_;
 };
 
-// Adds embedded_hit_ns, near_hit_ns and near_ratio to the report, each preceded by `prefix`.
+// Adds embedded_hit_ns, near_hit_ns and near_ratio to the report, each preceded by `prefix`. Closes `remote`.
 inline void measure_near(Report& report, const std::string& prefix, const std::shared_ptr<CacheProvider>& remote,
                          int passes, int reads) {
-  constexpr uint64_t kNearBytes = uint64_t{64} << 20;
-  const auto memory = [] {
-    return std::shared_ptr<CacheProvider>(EmbeddedProvider::create({.dram_bytes = kNearBytes}).value());
-  };
-  const CachedFiles with_near(remote, memory());
-  const CachedFiles embedded(memory(), nullptr);
+  const CachedFiles with_near(custom_cache(remote));
+  const CachedFiles embedded(memory_cache(CacheConfig().near_cache_bytes));
   const auto measurements =
       alternate(passes, {[&] { return embedded.hit_ns(reads); }, [&] { return with_near.hit_ns(reads); }});
   report.add(prefix + "embedded_hit_ns", median(measurements[0]));

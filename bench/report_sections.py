@@ -66,11 +66,11 @@ def python(result: dict) -> list[str]:
                        for call, us in times.items()}
     rows = [Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}", target)
             for call, (label, target) in calls.items()]
-    rows.append(Row("read, upstream with a cache, µs", "hit_vs_memory", "ours_cached.read", "upstream_cached.read",
+    rows.append(Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read",
                     ">= 25"))
     return [RANGE_NOTE, comparison(result, rows, "upstream", "speed-up"),
             figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
-            "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is our provider library.",
+            "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
             table(["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
                   ([label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
                    for call, (label, _) in calls.items()))]

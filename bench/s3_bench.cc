@@ -6,7 +6,6 @@
 #include <functional>
 
 #include "bench/stack.h"
-#include "ragfs/backends/s3/s3_file_system.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
 
@@ -34,12 +33,6 @@ Cost cost_of(const proxy_test::HttpProxy& proxy, const std::vector<uint32_t>& or
   const auto count = static_cast<double>(order.size());
   return {static_cast<double>(now_ns() - start_ns) / 1e6 / count,
           static_cast<double>(proxy.requests() - requests) / count};
-}
-
-std::shared_ptr<FileSystem> open_store(const s3::S3Config& config) {
-  auto opened = s3::S3FileSystem::open(config);
-  if (!opened) std::abort();
-  return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
 void fill(const S3Server& server, const std::string& prefix, uint32_t count) {
@@ -71,15 +64,20 @@ void measure_s3(const Options& options, Report& report) {
   const uint32_t objects = options.quick ? 3'000 : 10'000;
   const S3Server server;
   proxy_test::HttpProxy proxy(server.port());
-  s3::S3Config config = server.fresh_config();
-  config.endpoint = proxy.endpoint();
-  fill(server, config.prefix, objects);
+  MountConfig mount{.type = "s3fs"};
+  mount.s3.endpoint = proxy.endpoint();
+  mount.s3.bucket = S3Server::kBucket;
+  mount.s3.prefix = "bench";
+  mount.s3.access_key_id = S3Server::kAccessKey;
+  mount.s3.given_secret_access_key = S3Server::kSecretKey;
+  mount.watch = false;  // the requests of background scans would be counted
+  fill(server, mount.s3.prefix, objects);
   const Context ctx;
   const auto path = [](uint32_t i) { return *Path::parse(fmt::format("/files/f{}.md", i)); };
-  const Stack plain = Stack::without_cache(open_store(config));
-  const Stack cached = Stack::with_cache(open_store(config), uint64_t{64} << 20, {.cached_grep = true});
+  const Stack plain(mount, no_cache());
+  const Stack cached(mount, memory_cache(uint64_t{64} << 20));
   for (uint32_t i = 0; i < kFiles; ++i) {
-    if (!plain.top->write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
+    if (!plain.fs().write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
   }
   proxy.set_handler([](const proxy_test::ProxyRequest&) { return proxy_test::ProxyAction{.delay_ms = kLatencyMs}; });
 
@@ -88,7 +86,7 @@ void measure_s3(const Options& options, Report& report) {
   const std::vector<uint32_t> lists(20, 0);
   const auto add = [&](std::string_view name, const Stack& stack, const std::vector<uint32_t>& order,
                        const std::function<bool(FileSystem&, uint32_t)>& operation) {
-    const Cost cost = cost_of(proxy, order, [&](uint32_t i) { return operation(*stack.top, i); });
+    const Cost cost = cost_of(proxy, order, [&](uint32_t i) { return operation(stack.fs(), i); });
     report.add(fmt::format("s3_20ms_{}_ms", name), cost.ms);
     report.add(fmt::format("s3_20ms_{}_requests", name), cost.requests);
   };

@@ -9,6 +9,7 @@
 #include <cmath>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <nlohmann/json.hpp>
 #include <numeric>
@@ -119,6 +120,12 @@ std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant
   }
   return measurements;
 }
+
+TempDirectory::TempDirectory() : path_(std::filesystem::temp_directory_path() / "ragfs-bench-XXXXXX") {
+  if (::mkdtemp(path_.data()) == nullptr) std::abort();
+}
+
+TempDirectory::~TempDirectory() { std::filesystem::remove_all(path_); }
 
 size_t resident_bytes() {
   std::ifstream status("/proc/self/status");

@@ -54,6 +54,19 @@ using Variant = std::function<double()>;
 // Returns the measurements, indexed by variant and then by pass.
 std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant>& variants);
 
+// A new directory in the temporary directory. The destructor removes it with its contents.
+class TempDirectory {
+ public:
+  TempDirectory();
+  ~TempDirectory();
+  TempDirectory(const TempDirectory&) = delete;
+  TempDirectory& operator=(const TempDirectory&) = delete;
+  const std::string& path() const { return path_; }
+
+ private:
+  std::string path_;
+};
+
 // Anonymous resident memory of this process, in bytes.
 size_t resident_bytes();
 
