@@ -50,14 +50,12 @@ enum class CacheCounter : uint8_t {
   invalidation,             // entries invalidated by mutations
   delete_,                  // deletes confirmed at the first attempt
   delete_failed,            // failed deletes, queued for a retry
-  delete_retried,           // retries of failed deletes
   subtree_generation_bump,  // puts of a subtree's log position (the RFC's "generation") to the provider
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,          // entries whose version the backend confirmed
   revalidate_failed,    // entries whose version differed or was unknown
-  direct_read,          // backend reads outside single-flight
-  direct_read_timeout,  // direct reads that timed out because `max_direct_reads` others were running
+  direct_read_timeout,  // reads outside single-flight that timed out: `max_direct_reads` others were running
   // Failed deletes that did not fit in the InvalidationWorker's queue. Lookups still reject their entries.
   retry_queue_overflow,
   cache_not_updated,  // mutations that changed the backend but returned ErrorCode::cache_not_updated (strict mode)
@@ -103,13 +101,11 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "invalidation",
     "delete",
     "delete_failed",
-    "delete_retried",
     "subtree_generation_bump",
     "subtree_generation_bump_failed",
     "new_epoch",
     "revalidated",
     "revalidate_failed",
-    "direct_read",
     "direct_read_timeout",
     "retry_queue_overflow",
     "cache_not_updated"};

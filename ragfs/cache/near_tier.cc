@@ -8,9 +8,8 @@
 namespace ragfs {
 namespace {
 
-constexpr std::array<std::string_view, kNearCounterCount> kNames = {
-    "near_hits_total", "near_misses_total",   "near_stale_total",  "near_copies_total",
-    "near_puts_total", "near_rejected_total", "near_erases_total", "near_clears_total"};
+constexpr std::array<std::string_view, kNearCounterCount> kNames = {"near_hits_total", "near_misses_total",
+                                                                    "near_stale_total", "near_rejected_total"};
 
 }  // namespace
 
@@ -26,13 +25,11 @@ std::optional<Bytes> NearTier::get(const CacheKey& key, bool prefetch) {
   return std::nullopt;
 }
 
-void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter) {
-  const bool stored = memory_->put(key, value, options, Deadline::never()).has_value();
-  count(stored ? counter : NearCounter::rejected);
+void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOptions& options) {
+  if (!memory_->put(key, value, options, Deadline::never())) count(NearCounter::rejected);
 }
 
 void NearTier::erase(const CacheKey& key) {
-  count(NearCounter::erases);
   (void)memory_->erase(key, Deadline::never());  // a memory provider cannot fail
 }
 
@@ -41,7 +38,6 @@ void NearTier::erase_if(const std::function<bool(std::string_view, std::string_v
 }
 
 void NearTier::clear() {
-  count(NearCounter::clears);
   erase_if([](std::string_view, std::string_view) { return true; });
 }
 
@@ -50,13 +46,10 @@ std::vector<ProviderMetric> NearTier::metrics() const {
   for (size_t i = 0; i < kNearCounterCount; ++i) {
     metrics.push_back({std::string(kNames[i]), static_cast<double>(counters_.read(i))});
   }
-  // Add the memory provider's metrics, except those that duplicate the counters above.
-  constexpr std::string_view kMemoryPrefix = "dram_";
   for (const ProviderMetric& metric : memory_->metrics()) {
-    if (!metric.name.starts_with(kMemoryPrefix)) continue;
-    const std::string name = metric.name.substr(kMemoryPrefix.size());
-    if (name == "hits_total" || name == "misses_total" || name == "erases_total") continue;
-    metrics.push_back({"near_" + name, metric.value, metric.labels});
+    for (const std::string name : {"capacity_bytes", "bytes", "objects", "evictions_total"}) {
+      if (metric.name == "dram_" + name) metrics.push_back({"near_" + name, metric.value});
+    }
   }
   return metrics;
 }

@@ -20,13 +20,9 @@ enum class NearCounter : uint8_t {
   hits,      // found and served
   misses,    // not found
   stale,     // found, but invalid: outdated, expired or of another epoch
-  copies,    // entries copied from the provider
-  puts,      // entries stored by fills and writes
   rejected,  // puts that failed: too large, or no room
-  erases,    // entries deleted
-  clears,    // complete flushes, by CoherenceDomain::new_epoch()
 };
-inline constexpr size_t kNearCounterCount = static_cast<size_t>(NearCounter::clears) + 1;
+inline constexpr size_t kNearCounterCount = static_cast<size_t>(NearCounter::rejected) + 1;
 
 class NearTier {
  public:
@@ -38,8 +34,8 @@ class NearTier {
   // Counts a miss; CacheReader counts a hit after validation. With `prefetch`, the lookup is neither a miss nor a use.
   std::optional<Bytes> get(const CacheKey& key, bool prefetch = false);
   bool may_hold(uint64_t key_hash) const noexcept { return memory_->may_hold(key_hash); }
-  // Adds to `counter` on success. After a failure, the key is absent.
-  void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter);
+  // After a failure, the key is absent.
+  void put(const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void erase(const CacheKey& key);
   void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate);
   void clear();

@@ -9,7 +9,6 @@ void RedisStats::record_call(Command command, int64_t ns, const Error* error) {
   const uint64_t elapsed_ns = static_cast<uint64_t>(std::max<int64_t>(ns, 1));
   calls.count.fetch_add(1, kRelaxed);
   calls.ns.fetch_add(elapsed_ns, kRelaxed);
-  calls.buckets[std::min<size_t>(static_cast<size_t>(std::bit_width(elapsed_ns)), kBuckets - 1)].fetch_add(1, kRelaxed);
   if (error == nullptr) return;
   calls.failures.fetch_add(1, kRelaxed);
   if (error->code == ErrorCode::timeout) calls.timeouts.fetch_add(1, kRelaxed);
@@ -22,19 +21,6 @@ void RedisStats::record_server_counts(const std::string& run_id, uint64_t evicte
   removals_[run_id] = {evicted, expired};
 }
 
-double RedisStats::percentile_us(const Calls& calls, double quantile) {
-  uint64_t all = 0;
-  for (const auto& bucket : calls.buckets) all += bucket.load(kRelaxed);
-  if (all == 0) return 0;
-  const auto rank = static_cast<uint64_t>(static_cast<double>(all) * quantile);
-  uint64_t seen = 0;
-  for (size_t i = 0; i < kBuckets; ++i) {
-    seen += calls.buckets[i].load(kRelaxed);
-    if (seen > rank) return static_cast<double>(uint64_t{1} << i) / 1e3;
-  }
-  return static_cast<double>(uint64_t{1} << (kBuckets - 1)) / 1e3;
-}
-
 std::vector<ProviderMetric> RedisStats::snapshot() const {
   std::vector<ProviderMetric> out;
   const auto value = [](const std::atomic<uint64_t>& counter) { return static_cast<double>(counter.load(kRelaxed)); };
@@ -45,8 +31,6 @@ std::vector<ProviderMetric> RedisStats::snapshot() const {
     out.push_back({"call_failures_total", value(calls.failures), labels});
     out.push_back({"call_timeouts_total", value(calls.timeouts), labels});
     out.push_back({"call_ns_total", value(calls.ns), labels});
-    out.push_back({"call_p50_us", percentile_us(calls, 0.5), labels});
-    out.push_back({"call_p99_us", percentile_us(calls, 0.99), labels});
   }
   for (size_t i = 0; i < kEventCount; ++i) out.push_back({std::string(kEventNames[i]), value(events_[i])});
   for (size_t i = 0; i < kReplyErrorCount; ++i) {

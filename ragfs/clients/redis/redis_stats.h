@@ -1,12 +1,10 @@
-// RedisStats: the counters and latency histograms of a Redis client.
+// RedisStats: the counters of a Redis client.
 //
-// Histogram buckets are powers of two, so a percentile is an upper bound within a factor of two.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
 #include <atomic>
-#include <bit>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -26,11 +24,10 @@ inline constexpr std::array<std::string_view, kCommandCount> kCommandNames = {
     "get", "put", "erase", "get_many", "put_many", "erase_many", "put_atomic", "purge", "health"};
 
 enum class Event : uint8_t {
-  connects,                 // connections opened
-  connect_failures,         // failed connection attempts
-  connections_lost,         // closed because of an error or a timeout
-  connections_idle_closed,  // idle connections that the server had closed
-  pool_waits,               // calls that had to wait for a connection
+  connects,          // connections opened
+  connect_failures,  // failed connection attempts
+  connections_lost,  // closed because of an error or a timeout
+  pool_waits,        // calls that had to wait for a connection
   pool_wait_ns,
   retries,             // repeatable requests that were resent after a lost connection
   mismatched_replies,  // replies that did not match their key or command
@@ -42,10 +39,9 @@ enum class Event : uint8_t {
 };
 inline constexpr size_t kEventCount = static_cast<size_t>(Event::replica_reads) + 1;
 inline constexpr std::array<std::string_view, kEventCount> kEventNames = {
-    "connects_total",           "connect_failures_total",   "connections_lost_total",  "connections_idle_closed_total",
-    "pool_waits_total",         "pool_wait_ns_total",       "retries_total",           "mismatched_replies_total",
-    "redirects_followed_total", "topology_refreshes_total", "topology_failures_total", "identity_changes_total",
-    "replica_reads_total"};
+    "connects_total",           "connect_failures_total",  "connections_lost_total",   "pool_waits_total",
+    "pool_wait_ns_total",       "retries_total",           "mismatched_replies_total", "redirects_followed_total",
+    "topology_refreshes_total", "topology_failures_total", "identity_changes_total",   "replica_reads_total"};
 
 class RedisStats {
  public:
@@ -62,15 +58,12 @@ class RedisStats {
 
  private:
   static constexpr std::memory_order kRelaxed = std::memory_order_relaxed;
-  static constexpr size_t kBuckets = 40;  // bucket i counts latencies below 2^i ns
   struct Calls {
     std::atomic<uint64_t> count{0};
     std::atomic<uint64_t> timeouts{0};
     std::atomic<uint64_t> failures{0};  // timeouts included
     std::atomic<uint64_t> ns{0};
-    std::array<std::atomic<uint64_t>, kBuckets> buckets{};
   };
-  static double percentile_us(const Calls& calls, double quantile);
 
   std::array<Calls, kCommandCount> calls_;
   std::array<std::atomic<uint64_t>, kEventCount> events_{};

@@ -32,17 +32,14 @@ enum class DiskCounter : uint8_t {
   buckets_evicted,
   records_evicted,
   records_reinserted,  // evicted records that were hot and were offered for writing again
-  erased,              // deletes that removed a record from the index
   recovered_records,
-  recovered_buckets,
   quarantined_buckets,
   recovery_skipped,  // buckets that recovery could not read and left unchanged
   stray_buckets,     // buckets that are not in the index but may remain on disk
   orphans_removed,   // files of interrupted writes
   direct_fallbacks,  // switches from O_DIRECT to buffered I/O
-  probes,            // write and read-back tests of the disk
 };
-inline constexpr size_t kDiskCounterCount = static_cast<size_t>(DiskCounter::probes) + 1;
+inline constexpr size_t kDiskCounterCount = static_cast<size_t>(DiskCounter::direct_fallbacks) + 1;
 
 inline std::string_view disk_counter_name(DiskCounter counter) {
   static constexpr std::array<std::string_view, kDiskCounterCount> kNames = {"hits",
@@ -64,15 +61,12 @@ inline std::string_view disk_counter_name(DiskCounter counter) {
                                                                              "buckets_evicted",
                                                                              "records_evicted",
                                                                              "records_reinserted",
-                                                                             "erased",
                                                                              "recovered_records",
-                                                                             "recovered_buckets",
                                                                              "quarantined_buckets",
                                                                              "recovery_skipped",
                                                                              "stray_buckets",
                                                                              "orphans_removed",
-                                                                             "direct_fallbacks",
-                                                                             "probes"};
+                                                                             "direct_fallbacks"};
   return kNames[static_cast<size_t>(counter)];
 }
 

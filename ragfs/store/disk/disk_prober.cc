@@ -74,7 +74,6 @@ void DiskProber::probe_if_due() {
   if (consecutive_bad_reads_.load() < kBadReadsBeforeProbe || now_ns < next_probe_ns_ || !status_.usable()) return;
   next_probe_ns_ = now_ns + kProbeIntervalNs;
   consecutive_bad_reads_.store(0);
-  counters_.add(DiskCounter::probes);
   const int result = probe();
   // Other errors need no action here: DiskIo has reported them to DiskFence, which ignores them or fences at once.
   if (result == -EBADMSG) {

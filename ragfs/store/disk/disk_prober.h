@@ -17,7 +17,6 @@
 
 #include "ragfs/store/disk/bucket_set.h"
 #include "ragfs/store/disk/disk_config.h"
-#include "ragfs/store/disk/disk_counters.h"
 #include "ragfs/store/disk/disk_io.h"
 #include "ragfs/store/disk/disk_status.h"
 
@@ -30,8 +29,8 @@ int probe_disk(DiskIo& io, bool direct_io);
 class DiskProber {
  public:
   DiskProber(const DiskTierConfig& config, const StoreLog& log, DiskIo& io, DiskFence& fence, const DiskStatus& status,
-             DiskCounters& counters, const BucketSet& buckets)
-      : config_(config), log_(log), io_(io), fence_(fence), status_(status), counters_(counters), buckets_(buckets) {}
+             const BucketSet& buckets)
+      : config_(config), log_(log), io_(io), fence_(fence), status_(status), buckets_(buckets) {}
 
   // Resets the count of consecutive bad reads, unless a probe is already due.
   void record_good_read();
@@ -50,7 +49,6 @@ class DiskProber {
   DiskIo& io_;
   DiskFence& fence_;
   const DiskStatus& status_;
-  DiskCounters& counters_;
   const BucketSet& buckets_;
 
   std::atomic<uint32_t> consecutive_bad_reads_{0};

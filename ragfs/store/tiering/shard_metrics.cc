@@ -27,9 +27,7 @@ void add_shard_counters(const DiskShard& shard, std::vector<NamedCount>& totals)
   const FenceStats fence = disk == nullptr ? FenceStats() : disk->fence().stats();
   add("checks", fence.checks);
   add("check_ns", fence.check_ns);
-  add("checks_skipped", fence.checks_skipped);
   add("syncfs", fence.syncfs_calls);
-  add("syncfs_deferred", fence.syncfs_deferred);
 }
 
 void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std::vector<NamedCount>& out) {
@@ -44,8 +42,6 @@ void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std
   total("disk_bytes", [](const DiskShard& shard) { return shard.disk()->used_bytes(); });
   total("disk_capacity_bytes", [](const DiskShard& shard) { return shard.disk()->config().capacity_bytes; });
   total("disk_index_bytes", [](const DiskShard& shard) { return shard.disk()->index_bytes(); });
-  total("disk_buckets", [](const DiskShard& shard) { return shard.disk()->buckets(); });
-  total("disk_tombstones", [](const DiskShard& shard) { return shard.disk()->tombstones().records(); });
   total("disk_recovery_ns", [](const DiskShard& shard) { return shard.disk()->recovery_ns(); });
 
   using State = ProviderDisk::State;
