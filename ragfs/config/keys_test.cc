@@ -47,7 +47,6 @@ const std::vector<Row>& rows() {
       {cache + "max_file_size_bytes", "64KiB", "65536", "-1",
        "-1 is not allowed; a size from 1 to 1073741824 bytes, such as 1048576 or 64MiB is expected", ""},
       {cache + "max_listing_bytes", "2 MiB", "2097152", "2MB", "2MB is not allowed; a size", ""},
-      {cache + "write_admission", "read_before", "read_before", "none", "one of all, read_before is expected", ""},
       {cache + "cacheable_prefixes", "[/local/docs]", "[\"/local/docs\"]", "[docs]",
        "docs is not allowed in this list; a list of absolute paths", ""},
       {cache + "bypass_prefixes", "[/local/tmp, /queue]", "[\"/local/tmp\", \"/queue\"]", "[tmp]",
@@ -69,30 +68,21 @@ const std::vector<Row>& rows() {
       {cache + "prefetch.concurrency", "4", "4", "0", "an integer from 1 to 64", ""},
       {cache + "prefetch.queue_limit", "10", "10", "0", "an integer from 1 to 65536", ""},
       {cache + "prefetch.max_objects", "8", "8", "257", "an integer from 4 to 256", ""},
-      {cache + "prefetch.busy_reads_per_second", "0", "0", "-1", "an integer from 0 to 1000000000", ""},
       {cache + "prefetch.cooldown_ms", "5000", "5000", "500", "an integer from 1000 to 10000 (ms)", ""},
       {cache + "prefetch.bytes_per_second", "8MiB", "8388608", "1", "a size from 4096", ""},
       {cache + "near_cache_bytes", "0", "0", "many", "many is not allowed; a size", ""},
       {cache + "near_cache_bytes", "1MiB", "1048576", "1KiB", "1024 is not allowed; 0 (off) or at least 1MiB", ""},
       {cache + "default_ttl_seconds", "3600", "3600", "1.5", "1.5 is not allowed; an integer", ""},
-      {cache + "verify_dram", "off", "off", "never", "one of off, sample, always is expected", ""},
       {cache + "verify_sample", "1000", "1000", "-1", "an integer from 0 to 1000000000", ""},
       {cache + "embedded.dram_bytes", "8MiB", "8388608", "1KiB",
        "1024 is not allowed; 0 (automatic) or at least 1048576", ""},
       {cache + "embedded.max_objects", "1000", "1000", "-1", "an integer from 0 to 1000000000000", ""},
-      {cache + "embedded.max_object_bytes", "4MiB", "4194304", "1", "a size from 1024", ""},
-      {cache + "embedded.shards", "8", "8", "3", "3 is not allowed; 0 or a power of two", ""},
       {cache + "embedded.account_share_percent", "50", "50", "0", "an integer from 1 to 100", ""},
       {disk + "directories", "[/d]", "[\"/d\"]", "/d", "a string is not allowed; a list", ""},
       {disk + "capacity_bytes", "1GiB", "1073741824", "1", "a size from 1048576", ""},
       {disk + "bucket_bytes", "8MiB", "8388608", "1KiB", "1KiB is not allowed; a size from 65536", ""},
       {disk + "min_free_bytes", "0", "0", "-1", "-1 is not allowed; a size", ""},
-      {disk + "admission", "on_put", "on_put", "some", "one of all, second_touch, on_put is expected", ""},
-      {disk + "promote_hits", "3", "3", "-1", "an integer from 0 to 255", ""},
-      {disk + "queue_bytes", "8MiB", "8388608", "1", "a size from 1048576", ""},
-      {disk + "flush_ms", "100", "100", "0", "an integer from 1 to 600000", ""},
       {disk + "hang_timeout_ms", "100", "100", "1", "an integer from 10 to 600000", ""},
-      {disk + "read_threads", "2", "2", "0", "an integer from 1 to 256", ""},
       {disk + "direct_io", "false", "false", "no", "true or false is expected", ""},
       {redis + "mode", "cluster", "cluster", "singleton", "one of standalone, sentinel, cluster", ""},
       {redis + "endpoints", "[\"rediss://h:1\"]", "[\"rediss://h:1\"]", "[\"h:1\"]",
@@ -184,7 +174,6 @@ const std::vector<Row>& rows() {
       {server + "max_request_body_bytes", "1MiB", "1048576", "1", "a size from 1024", ""},
       {server + "max_buffered_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
       {server + "max_spooled_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
-      {server + "max_header_bytes", "8KiB", "8192", "1", "a size from 1024", ""},
       {server + "header_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "idle_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "stall_timeout_ms", "100", "100", "1", "an integer from 10", ""},
@@ -203,7 +192,6 @@ const std::vector<Row>& rows() {
       {"storage.agfs.encryption.root_key_file", "/key", "\"/key\"", "[]", "a list is not allowed", ""},
       {"python.revalidate_ms", "1000", "1000", "0", "an integer from 1 to 86400000 (ms)", ""},
       {"python.metrics_listen", "127.0.0.1:9464", "\"127.0.0.1:9464\"", "[]", "a list is not allowed", ""},
-      {"storage.agfs.mounts[0].cached_walks", "false", "false", "2", "true or false", ""},
       {"storage.agfs.mounts[0].cached_grep", "true", "true", "2", "true or false", ""},
       {"storage.agfs.mounts[0].revalidate_ms", "1000", "1000", "0", "an integer from 1 to 86400000 (ms)", ""},
       {s3 + "bucket", "other", "\"other\"", "[]", "a list is not allowed", ""},
@@ -255,7 +243,6 @@ const std::vector<Row>& rows() {
       {queue + "busy_timeout_ms", "0", "0", "-1", "an integer from 0", ""},
       {"storage.agfs.cache.state_dir", "/var/x", "\"/var/x\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.cache.shared", "true", "true", "2", "true or false", ""},
-      {"storage.agfs.cache.inherited", "discard", "discard", "keep", "one of verify, discard", ""},
       {cache + "coordination.read_lease_ms", "50", "50", "0", "an integer from 1 to 1000 (ms)", ""},
       {cache + "coordination.single_host", "true", "true", "2", "true or false", ""},
       {cache + "coordination.redis.endpoints", "[\"redis://log:1\"]", "[\"redis://log:1\"]", "7", "a list", ""},
@@ -346,6 +333,21 @@ TEST(ConfigKeys, RejectsInvalidValueWithLocationAndAllowedValues) {
     EXPECT_TRUE(config.error().message.starts_with(start)) << config.error().message << "\nexpected " << start;
     EXPECT_NE(config.error().message.find(row.expected_error), std::string::npos)
         << config.error().message << "\nexpected " << row.expected_error;
+  }
+}
+
+TEST(ConfigKeys, ExplainsRemovedKey) {
+  std::vector<std::string> paths = {"server.max_header_bytes"};
+  for (const std::string key :
+       {"inherited", "verify_dram", "write_admission", "prefetch.busy_reads_per_second", "embedded.shards",
+        "embedded.max_object_bytes", "embedded.disk.admission", "embedded.disk.promote_hits", "embedded.disk.flush_ms",
+        "embedded.disk.queue_bytes", "embedded.disk.read_threads"}) {
+    paths.push_back("storage.agfs.cache." + key);
+  }
+  for (const std::string& path : paths) {
+    const auto config = parse_config(make_document({.path = path}, "1"), "t.yaml");
+    ASSERT_FALSE(config) << path;
+    EXPECT_TRUE(config.error().message.contains(path + ": was removed")) << config.error().message;
   }
 }
 

@@ -32,9 +32,6 @@ std::vector<Field> server_limit_fields() {
           .help("Total size of the temporary files that hold larger uploads and listings. One token, and therefore one "
                 "file, may use 3/4.")
           .range(1 << 20, kTiB),
-      field("max_header_bytes", &ServerConfig::max_header_bytes)
-          .help("Maximum total size of the request line and headers.")
-          .range(1024, 1 << 20),
       field("header_timeout_ms", &ServerConfig::header_timeout_ms)
           .is_reloadable()
           .help("Time limit from the first byte of a request to the end of its headers.")
@@ -95,7 +92,7 @@ const Section& server_fields() {
             .help("Allow POST /mount to expose any directory, bucket or database that this machine can reach."),
     };
     for (Field& f : server_limit_fields()) s.fields.push_back(std::move(f));
-    s.rejected_keys.push_back(rejected_secret("tokens"));
+    s.rejected_keys = {rejected_secret("tokens"), removed_key("max_header_bytes")};
     return s;
   }();
   return spec;

@@ -1,7 +1,6 @@
 #include "ragfs/store/tiering/second_tier.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <set>
@@ -13,14 +12,7 @@ namespace {
 constexpr int64_t kMaxTickMs = 250;
 constexpr int64_t kRecoveryWaitMs = 1'000;  // at startup
 constexpr uint64_t kSmallBytes = 1024;      // values up to this size are flushed first at shutdown
-constexpr uint64_t kTypicalBytes = 4096;    // assumed object size, for sizing the TouchFilter
 constexpr int64_t kQueueRetryMs = 20;       // at shutdown, while a queue is full
-
-uint64_t estimate_objects(const std::vector<DiskTierConfig>& disks) {
-  uint64_t bytes = 0;
-  for (const DiskTierConfig& disk : disks) bytes += disk.capacity_bytes;
-  return bytes / kTypicalBytes;
-}
 
 std::vector<DiskShard::Config> shard_configs(const SecondTierConfig& config) {
   std::vector<DiskShard::Config> shards;
@@ -62,13 +54,13 @@ Result<void> SecondTierConfig::validate() const {
 SecondTier::SecondTier(SecondTierConfig config, StoreLog log, PosixFiles& files)
     : config_(std::move(config)),
       shared_(std::make_shared<DiskShard::Shared>(std::move(log), config_.state_dir)),
-      disks_(shard_configs(config_), shared_, files),
-      touched_(estimate_objects(config_.disks)) {}
+      disks_(shard_configs(config_), shared_, files) {}
 
 Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, StoreLog log, PosixFiles& files) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log), files));
-  tier->control_ = std::thread([raw = tier.get()] { raw->control_loop(); });
+  tier->shared_->wake_control_thread.set([raw = tier.get()] { (void)raw->control_.wake(); });
+  if (auto started = tier->control_.wake(); !started) return std::unexpected(started.error());
   // Wait briefly, so that a small cache is fully recovered before the first request.
   const Deadline timeout = Deadline::in_ms(kRecoveryWaitMs);
   for (const auto& shard : tier->shards()) {
@@ -144,19 +136,7 @@ void SecondTier::offload_blocking(const EvictedObject& object, uint64_t ticket, 
 
 void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
   if (closed_.load(std::memory_order_relaxed)) return;
-  const bool seen_before = touched_.touch(object.hash);  // true if the key was evicted before
-  if (!config_.admit_all && !object.touched && !seen_before && !object.preferred) {
-    not_admitted_.fetch_add(1, std::memory_order_relaxed);
-    return;
-  }
   offload(object, ticket);
-}
-
-void SecondTier::after_put(std::string_view key, uint64_t hash) {
-  if (!config_.offload_on_put || closed_.load(std::memory_order_relaxed)) return;
-  // Memory may already hold the newer value of a concurrent put, which is safe. The ticket detects any later change.
-  const uint64_t ticket = shared_->changes.now();
-  memory_->visit_one(key, hash, [&](const EvictedObject& object) { offload(object, ticket); });
 }
 
 // --- flushing, purging and closing ---
@@ -208,41 +188,21 @@ void SecondTier::close(Deadline deadline) {
   }
   disks_.close(deadline);
   // Stop the control thread last: it must detect a disk that hangs during the flush, or that disk uses up the deadline.
-  control_stopping_.store(true);
-  shared_->wake_control_thread();
-  control_.join();
+  shared_->wake_control_thread.set({});  // the threads of a hung disk may outlive this object
+  control_.stop();
 }
 
 // --- the control thread; requests never wait for it ---
 
-void SecondTier::control_loop() {
+Deadline SecondTier::tick() {
+  disks_.tick();
   // Tick about four times per hang timeout, so that a hang is detected soon after the timeout.
   int64_t tick_ms = kMaxTickMs;
   for (const DiskTierConfig& disk : config_.disks) tick_ms = std::min(tick_ms, disk.hang_timeout_ms / 4 + 1);
-  while (!control_stopping_.load()) {
-    disks_.tick();
-    const MutexLock lock(shared_->mutex);
-    if (!shared_->woken) shared_->wake.wait_until(shared_->mutex, Deadline::in_ms(tick_ms));
-    shared_->woken = false;
-  }
+  return Deadline::in_ms(tick_ms);
 }
 
 // --- status and metrics ---
-
-std::string SecondTier::incarnation() const {
-  // Keys are assigned to disks by directory path (shard_set.h), so the result depends on the paths but not on their
-  // order. A directory that was moved to another path may hold stale records, because deletes went to a different
-  // directory in the meantime.
-  std::set<std::string> all;
-  for (const auto& shard : shards()) {
-    if (shard->disk() == nullptr) return "";
-    const OwnerRecord& owner = shard->disk()->owner();
-    all.insert(fmt::format("{:016x}{:016x}{:016x}", hash64(shard->directory()), owner.incarnation.high,
-                           owner.incarnation.low));
-  }
-  const Hash128 hash = hash128(fmt::format("{}", fmt::join(all, "-")));
-  return fmt::format("disk-{:016x}{:016x}", hash.high, hash.low);
-}
 
 std::vector<std::string> SecondTier::warnings() const {
   std::vector<std::string> out;
@@ -263,7 +223,6 @@ std::vector<std::string> SecondTier::warnings() const {
 
 std::vector<NamedCount> SecondTier::metrics() const {
   std::vector<NamedCount> out = disks_.metrics();
-  out.push_back({"disk_offload_not_admitted_total", not_admitted_.load()});
   out.push_back({"disk_promotions_total", promotions_.load()});
   out.push_back({"disk_promotions_rejected_total", promotions_rejected_.load()});
   return out;

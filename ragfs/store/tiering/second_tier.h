@@ -1,9 +1,8 @@
 // SecondTier: extends a MemoryTier with local disks. Evicted objects are written to disk, and memory misses are looked
 // up there.
 //
-// By default every evicted object is admitted to disk. Without `admit_all`, it must have been hit in memory, put with
-// PutOptions::preferred, or evicted before (touch_filter.h). Admitted objects wait in a bounded queue per disk.
-// Objects with repeated disk hits are promoted back to memory. A disk failure causes misses, never errors.
+// Evicted objects wait in a bounded queue per disk. Objects with repeated disk hits are promoted back to memory.
+// A disk failure causes misses, never errors.
 //
 // Every put and erase runs inside a ChangeGuard, which deletes the key from disk and invalidates copies in transit
 // between the tiers. Each copy carries a ticket: the value of ChangeTracker::now() from before the object was read. The
@@ -21,14 +20,13 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 #include <vector>
 
 #include "ragfs/base/hash.h"
 #include "ragfs/store/memory/memory_tier.h"
 #include "ragfs/store/tiering/shard_set.h"
-#include "ragfs/store/tiering/touch_filter.h"
+#include "ragfs/base/periodic_task.h"
 
 namespace ragfs {
 
@@ -36,8 +34,6 @@ struct SecondTierConfig {
   static constexpr size_t kMaxDirectories = 16;
 
   std::vector<DiskTierConfig> disks;          // 1 to 16 directories
-  bool admit_all = true;                      // false = admit only objects that were used twice
-  bool offload_on_put = false;                // also write objects when they are put, not only on eviction
   uint32_t promote_hits = 2;                  // disk hits before promotion to memory; 0 = never
   uint64_t queue_bytes = uint64_t{64} << 20;  // offload queue limit per directory
   size_t queue_records = 65'536;              // the same limit, in objects
@@ -97,16 +93,10 @@ class SecondTier final : public EvictionSink {
     ChangeTracker& changes_;
   };
 
-  // Call after a put, once its ChangeGuard is destroyed. With `offload_on_put`, queues the key's current value.
-  void after_put(std::string_view key, uint64_t hash);
-
   // The memory tier takes a ticket before it selects objects to evict, and passes it to evicted() with each of them.
   uint64_t before_eviction() noexcept override { return shared_->changes.now(); }
   void evicted(const EvictedObject& object, uint64_t ticket) override;
 
-  // An ID that is unchanged across restarts only if no acknowledged change was lost. Empty if any directory could not
-  // be opened.
-  std::string incarnation() const;
   // Physically removes the keys that start with one of `prefixes` from all disks. Returns the number of live records
   // removed. Errors: unavailable (a directory is out of service), timeout, io.
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
@@ -138,19 +128,16 @@ class SecondTier final : public EvictionSink {
   void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched);
   // Offloads either the small objects in memory or the others, and waits for queue space if necessary.
   void flush_memory(bool small, Deadline deadline);
-  void control_loop();
+  Deadline tick();
 
   const SecondTierConfig config_;
   const std::shared_ptr<DiskShard::Shared> shared_;
   ShardSet disks_;
   MemoryTier* memory_ = nullptr;
-  TouchFilter touched_;
-  std::atomic<uint64_t> not_admitted_{0};
   std::atomic<uint64_t> promotions_{0};
   std::atomic<uint64_t> promotions_rejected_{0};
   std::atomic<bool> closed_{false};
-  std::atomic<bool> control_stopping_{false};
-  std::thread control_;
+  PeriodicTask control_{"ragfs-disks", [this] { return tick(); }};
 };
 
 }  // namespace ragfs

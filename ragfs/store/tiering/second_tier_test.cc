@@ -35,23 +35,6 @@ TEST_F(SecondTierTest, QueuedObjectsAreReadFromTheQueue) {
   EXPECT_GE(metric("disk_queue_hits_total"), 1);
 }
 
-TEST_F(SecondTierTest, AdmissionRequiresAHitOrASecondEviction) {
-  SecondTierConfig options = config();
-  options.admit_all = false;
-  start(options);
-  put("once", "v");
-  put("hit", "v");
-  EXPECT_EQ(get("hit"), "v");
-  flood();
-  ASSERT_TRUE(flush());
-  EXPECT_EQ(get("once"), std::nullopt);
-  EXPECT_EQ(get("hit"), "v");
-  put("once", "v");  // will be evicted for the second time
-  flood();
-  ASSERT_TRUE(flush());
-  EXPECT_EQ(get("once"), "v");
-}
-
 TEST_F(SecondTierTest, HotObjectIsPromotedToMemory) {
   SecondTierConfig options = config();
   options.promote_hits = 2;
@@ -67,16 +50,15 @@ TEST_F(SecondTierTest, HotObjectIsPromotedToMemory) {
 }
 
 // After an update, the old value is never found, whether it was on disk, queued or being written.
-TEST_F(CaseE05, UpdateThatIsNotAdmittedLeavesNoOldValue) {
+TEST_F(CaseE05, UpdateThatIsShedLeavesNoOldValue) {
   SecondTierConfig options = config();
-  options.admit_all = false;
   start(options);
   put("k", "v1");
   EXPECT_EQ(get("k"), "v1");
   flood();
   ASSERT_TRUE(flush());
   put("k", "v2");
-  memory_->erase("k", hash("k"));  // simulates an eviction that is not admitted
+  memory_->erase("k", hash("k"));  // simulates an eviction that is shed
   EXPECT_EQ(get("k"), std::nullopt);
   stop();
   start(options);
@@ -124,16 +106,13 @@ TEST_F(CaseE05, PromotionRacingWithAChangeIsRejected) {
   EXPECT_EQ(metric("disk_promotions_rejected_total"), 1);
 }
 
-TEST_F(SecondTierTest, CleanRestartKeepsMemoryContentsAndIncarnation) {
+TEST_F(SecondTierTest, CleanRestartKeepsMemoryContents) {
   start();
   for (int i = 0; i < 50; ++i) put(fmt::format("k{}", i), fmt::format("value{}", i));
   put("gone", "old");
   erase("gone");
-  const std::string incarnation = tier_->incarnation();
   stop();
   start();
-  EXPECT_EQ(tier_->incarnation(), incarnation);
-  EXPECT_FALSE(incarnation.empty());
   for (int i = 0; i < 50; ++i) EXPECT_EQ(get(fmt::format("k{}", i)), fmt::format("value{}", i)) << i;
   EXPECT_EQ(get("gone"), std::nullopt);
 }
@@ -215,20 +194,12 @@ TEST_F(ObjectPlacement, AddingADirectoryMovesOnlyItsShare) {
   EXPECT_LT(left, kObjects * 9 / 10) << "the new directory has a share";
 }
 
-TEST_F(ObjectPlacement, DependsOnPathsButNotOnTheirOrder) {
+TEST_F(ObjectPlacement, DoesNotDependOnTheOrderOfDirectories) {
   start_with_directories("abcd");
   fill();
-  const std::string incarnation = tier_->incarnation();
   stop();
   start_with_directories("dbca");
   EXPECT_EQ(found(), kObjects);
-  EXPECT_EQ(tier_->incarnation(), incarnation);
-  stop();
-  std::filesystem::rename(path('a'), path('x'));
-  std::filesystem::rename(path('b'), path('a'));
-  std::filesystem::rename(path('x'), path('b'));
-  start_with_directories("abcd");
-  EXPECT_NE(tier_->incarnation(), incarnation) << "directories that swapped paths may hold stale records";
 }
 
 // After a fence, no get, put, erase or eviction makes a system call on the directory.
@@ -335,7 +306,6 @@ TEST_F(SecondTierTest, UnusableDirectoryIsSkippedWithAWarning) {
   EXPECT_EQ(get("k"), std::nullopt);
   EXPECT_TRUE(logged("action=disk_not_used"));
   ASSERT_EQ(tier_->warnings().size(), 1u);
-  EXPECT_EQ(tier_->incarnation(), "");
 }
 
 // As with fsfreeze or a stopped FUSE server, the writer hangs. Gets and puts must not.
@@ -414,12 +384,10 @@ TEST_F(SecondTierTest, FailedWriteEndsItsTasks) {
   EXPECT_EQ(get("k"), "v2");
 }
 
-TEST_F(SecondTierTest, OffloadOnPutWritesWithoutEviction) {
-  SecondTierConfig options = config();
-  options.offload_on_put = true;
-  start(options);
+TEST_F(SecondTierTest, OffloadKeyWritesWithoutEviction) {
+  start();
   put("k", "v1");
-  tier_->after_put("k", hash("k"));
+  tier_->offload_key("k", hash("k"), Deadline());
   ASSERT_TRUE(flush());
   EXPECT_TRUE(in_memory("k"));
   EXPECT_EQ(metric("disk_offload_written_total"), 1);
@@ -427,17 +395,15 @@ TEST_F(SecondTierTest, OffloadOnPutWritesWithoutEviction) {
   memory_->erase("k", hash("k"));
   EXPECT_EQ(get("k"), std::nullopt) << "the record on disk is stale";
   put("k", "v3");
-  tier_->after_put("k", hash("k"));
+  tier_->offload_key("k", hash("k"), Deadline());
   ASSERT_TRUE(flush());
   memory_->erase("k", hash("k"));
   EXPECT_EQ(get("k"), "v3");
 }
 
 // Several threads put and offload one key. In the end the disk holds the last value or nothing.
-TEST_F(CaseE05, ConcurrentOffloadsOnPutLeaveNoOldValue) {
-  SecondTierConfig options = config();
-  options.offload_on_put = true;
-  start(options);
+TEST_F(CaseE05, ConcurrentOffloadsLeaveNoOldValue) {
+  start();
   for (int round = 0; round < 20; ++round) {
     std::atomic<int> latest{0};
     Mutex put_mutex;  // serializes the puts, so that the last value is known
@@ -450,7 +416,7 @@ TEST_F(CaseE05, ConcurrentOffloadsOnPutLeaveNoOldValue) {
               const MutexLock lock(put_mutex);
               put("k", fmt::format("v{}", ++latest));
             }
-            tier_->after_put("k", hash("k"));
+            tier_->offload_key("k", hash("k"), Deadline());
           }
         });
       }
