@@ -90,27 +90,18 @@ AsyncLocks::~AsyncLocks() {
 }
 
 void AsyncLocks::stop() {
-  std::thread thread;
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
-    thread.swap(thread_);
   }
   leases_.stop_renewal();
-  if (!thread.joinable()) return;
   leases_.wake();
-  thread.join();
+  pool_.stop();
 }
 
 bool AsyncLocks::is_stopping() {
   const MutexLock lock(mutex_);
   return stopping_;
-}
-
-void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
-  if (thread_.joinable()) return;
-  client_ = client;
-  thread_ = std::thread([this] { run(); });
 }
 
 py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests,
@@ -141,8 +132,10 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       refusal = "cannot wait for a path lock while the interpreter exits";
     } else if (waiters_.size() + retrying_ >= kMaxWaiters) {
       refusal = "too many requests are waiting for path locks";
+    } else if (!pool_.wake()) {
+      refusal = "cannot start the thread that waits for path locks; raise the limit on threads";
     } else {
-      start(client);
+      client_ = client;
       waiters_.push_back({std::move(requests), owner_lease, timeout_ms, Deadline::in_ms(timeout_ms),
                           loop.inc_ref().ptr(), future.inc_ref().ptr()});
     }
@@ -210,11 +203,11 @@ void AsyncLocks::run() {
   const int64_t poll_ms = leases_.has_store() ? kStorePollMs : kIdlePollMs;
   // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
   const InterruptScope until_stopped([this] { return is_stopping(); });
-  while (true) {
+  while (!is_stopping()) {
     // Read before the attempts, so that a release or wake() during them makes wait_for_change() return immediately.
     const uint64_t seen = leases_.changes();
     const Deadline next = try_all();
-    if (is_stopping()) return;
+    if (next.is_never() || is_stopping()) return;
     // The jitter keeps competing processes from retrying at the same moment.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
     leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));

@@ -21,10 +21,10 @@
 #include <list>
 #include <memory>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "python/bind.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/locks/leases/lease_manager.h"
 
 namespace ragfs::python {
@@ -60,10 +60,8 @@ class AsyncLocks {
     PyObject* future = nullptr;  // owned; accessed only with the GIL
   };
 
-  // Starts the retry thread unless it is running.
-  void start(const std::shared_ptr<BoundClient>& client) RAGFS_REQUIRES(mutex_);
   bool is_stopping();
-  // The body of the retry thread.
+  // Retries until no waiter is left.
   void run();
   // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
   Deadline try_all();
@@ -74,11 +72,11 @@ class AsyncLocks {
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
   size_t retrying_ RAGFS_GUARDED_BY(mutex_) = 0;  // waiters that try_all() has taken from waiters_
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  // Weak, because the retry thread would join itself if it dropped the last reference.
+  // Weak, because the retry thread would join itself if it dropped the last reference. Needs the GIL.
   std::weak_ptr<BoundClient> client_;
   LeaseManager& leases_;
-  std::thread thread_ RAGFS_GUARDED_BY(mutex_);
   const pid_t owner_pid_ = ::getpid();
+  ThreadPool pool_{{.name = "ragfs-lock-wait"}, [this] { run(); }};
 };
 
 }  // namespace ragfs::python

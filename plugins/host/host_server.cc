@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <thread>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::engine {
@@ -21,10 +21,9 @@ constexpr size_t kMaxFrames = 64;  // per worker and round
 HostServer::HostServer(HostServerConfig config, Plugin& plugin) : config_(config), plugin_(plugin) {}
 
 void HostServer::run() {
-  std::vector<std::jthread> threads;
-  threads.reserve(config_.workers);
-  for (uint32_t i = 0; i < config_.workers; ++i) threads.emplace_back([this] { work(); });
-  // The destructor of `threads` waits for the workers.
+  ThreadPool workers({.name = "ragfs-engine", .max_threads = config_.workers}, [this] { work(); });
+  for (uint32_t i = 0; i < config_.workers; ++i) (void)workers.wake();  // without any thread, the host exits
+  workers.stop();                                                       // waits until stop() ends work()
 }
 
 void HostServer::stop() {

@@ -15,13 +15,13 @@
 #include <memory>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <vector>
 
 #include "plugins/host/host_server.h"
 #include "plugins/host/plugin.h"
 #include "plugins/host/wire.h"
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/thread.h"
 
 namespace ragfs::engine {
 namespace {
@@ -113,16 +113,18 @@ int serve(const std::string& file) {
   HostServer server({.socket_fd = kSocket, .arena = arena.memory, .arena_bytes = arena.size}, **plugin);
   const pid_t self = ::getpid();
   OneShotEvent stopped;
-  std::thread([&server, &stopped, self] {
+  Thread("ragfs-host", [&server, &stopped, self] {
     server.run();
     stopped.set();
     ::kill(self, SIGUSR1);
   }).detach();
-  std::thread([self] {  // detects a disconnect even if every worker hangs in the engine
-    pollfd watched{.fd = kSocket, .events = POLLRDHUP, .revents = 0};  // reported even if frames are still queued
-    while (::poll(&watched, 1, -1) <= 0) ::poll(nullptr, 0, 200);
-    ::kill(self, SIGUSR1);
-  })
+  Thread("ragfs-hangup",
+         [self] {  // detects a disconnect even if every worker hangs in the engine
+           pollfd watched{
+               .fd = kSocket, .events = POLLRDHUP, .revents = 0};  // reported even if frames are still queued
+           while (::poll(&watched, 1, -1) <= 0) ::poll(nullptr, 0, 200);
+           ::kill(self, SIGUSR1);
+         })
       .detach();
   int signal = 0;
   ::sigwait(&signals, &signal);

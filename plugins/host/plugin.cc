@@ -5,9 +5,9 @@
 
 #include <algorithm>
 #include <array>
-#include <thread>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/thread.h"
 
 namespace ragfs::engine {
 namespace {
@@ -138,10 +138,11 @@ std::vector<std::string> Plugin::warnings() const {
 
 Result<void> Plugin::close(Deadline deadline) {
   const auto destroyed = std::make_shared<OneShotEvent>();
-  std::thread([table = table_, handle = handle_, destroyed] {
+  auto started = Thread::start_detached("ragfs-close", [table = table_, handle = handle_, destroyed] {
     table->destroy(handle);
     destroyed->set();
-  }).detach();
+  });
+  if (!started) return started;
   if (destroyed->wait_until(deadline)) return {};
   return fail(ErrorCode::timeout, "the engine client did not shut down in time and was abandoned");
 }

@@ -1,5 +1,7 @@
 #include "plugins/yuanrong/failover_client.h"
 
+#include <pthread.h>
+
 #include <thread>
 #include <utility>
 
@@ -12,7 +14,10 @@ using datasystem::Status;
 constexpr const char* kProbeKey = "ragfs:health";  // never stored
 
 void destroy_in_background(std::shared_ptr<KVClient> client) {
-  std::thread([client = std::move(client)]() mutable { client.reset(); }).detach();
+  std::thread([client = std::move(client)]() mutable {
+    ::pthread_setname_np(::pthread_self(), "ragfs-close");
+    client.reset();
+  }).detach();
 }
 
 }  // namespace
@@ -58,6 +63,7 @@ Status FailoverClient::probe() const {
 void FailoverClient::start_failover() {
   if (addresses_.size() < 2 || failing_over_.exchange(true)) return;
   std::thread([self = shared_from_this()] {
+    ::pthread_setname_np(::pthread_self(), "ragfs-failover");
     size_t failed_index = 0;
     {
       const std::lock_guard lock(self->mutex_);

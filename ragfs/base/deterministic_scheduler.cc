@@ -21,7 +21,7 @@ struct DeterministicScheduler::ThreadState {
 };
 
 DeterministicScheduler::DeterministicScheduler(uint64_t seed) : random_state_(seed) {
-  running_ = add_thread();
+  running_ = add_thread("");
   current_ = this;
   // Pin all threads to one CPU, which halves the cost of a switch. New threads inherit the affinity.
   (void)::sched_getaffinity(0, sizeof(saved_affinity_), &saved_affinity_);
@@ -114,10 +114,11 @@ void DeterministicScheduler::wake(const void* event, size_t max_waiters) {
   }
 }
 
-DeterministicScheduler::ThreadState* DeterministicScheduler::add_thread() {
+DeterministicScheduler::ThreadState* DeterministicScheduler::add_thread(const char* name) {
   threads_.push_back(std::make_unique<ThreadState>());
   ThreadState* const added = threads_.back().get();
   added->priority = new_thread_priority_.value_or(running_ != nullptr ? running_->priority : 0);
+  if (priorities_by_name_.contains(name)) added->priority = priorities_by_name_[name];
   added->queued_at = ++sequence_;
   return added;
 }

@@ -22,6 +22,7 @@
 #include <sched.h>
 
 #include <limits>
+#include <map>
 #include <memory>
 #include <optional>
 #include <semaphore>
@@ -54,6 +55,8 @@ class DeterministicScheduler {
   void set_priority(int priority);
   // Sets the priority of threads that are started from now on. With nullopt, they inherit their creator's priority.
   void set_new_thread_priority(std::optional<int> priority) { new_thread_priority_ = priority; }
+  // Overrides that priority for the threads with this name.
+  void set_new_thread_priority(const char* name, int priority) { priorities_by_name_[name] = priority; }
   // Switches to a runnable thread of higher priority, if there is one.
   void yield();
   // Sets the running thread's priority, queues it behind other threads of that priority, and reschedules.
@@ -73,7 +76,7 @@ class DeterministicScheduler {
   // Makes up to `max_waiters` threads that wait for `event` runnable, oldest first. Does not switch.
   void wake(const void* event, size_t max_waiters);
   // Registers a thread that is about to be started. The scheduler owns the result.
-  ThreadState* add_thread();
+  ThreadState* add_thread(const char* name);
   // A new thread calls this first; it blocks until the thread is scheduled.
   void enter_thread(ThreadState* state);
   // A thread calls this last; it wakes joiners and switches to the next thread.
@@ -98,6 +101,7 @@ class DeterministicScheduler {
   uint64_t sequence_ = 0;  // gives threads of equal priority their FIFO order
   uint64_t switches_ = 0;
   std::optional<int> new_thread_priority_;
+  std::map<std::string, int> priorities_by_name_;
   std::vector<std::unique_ptr<ThreadState>> threads_;
   ThreadState* running_ = nullptr;
   cpu_set_t saved_affinity_{};  // all threads are pinned to one CPU for speed; the destructor restores this mask

@@ -22,14 +22,14 @@ TEST(DeterministicScheduler, HighestPriorityThreadRunsUntilItBlocks) {
   CondVar condition;
   bool signaled = false;
   scheduler.set_new_thread_priority(2);
-  Thread first([&] {
+  Thread first("test", [&] {
     trace += "a";
     MutexLock lock(mutex);
     while (!signaled) condition.wait_until(mutex, Deadline::never());
     trace += "d";
   });
   scheduler.set_new_thread_priority(1);
-  Thread second([&] {
+  Thread second("test", [&] {
     trace += "b";
     {
       MutexLock lock(mutex);
@@ -53,7 +53,7 @@ TEST(DeterministicScheduler, RequeuedThreadRunsAfterThreadsAheadOfIt) {
   std::vector<Thread> threads;
   for (const char name : {'a', 'b'}) {
     scheduler.set_new_thread_priority(10);
-    threads.emplace_back([&, name] {
+    threads.emplace_back("test", [&, name] {
       trace += name;
       scheduler.requeue(5);
       trace += name;
@@ -81,7 +81,7 @@ TEST(DeterministicScheduler, AnEventWakesItsWaiters) {
   OneShotEvent event;
   bool was_set = false;
   scheduler.set_new_thread_priority(1);
-  Thread waiter([&] { was_set = event.wait_until(Deadline::in_ms(1'000)); });
+  Thread waiter("test", [&] { was_set = event.wait_until(Deadline::in_ms(1'000)); });
   scheduler.yield();
   event.set();
   waiter.join();

@@ -1,6 +1,6 @@
 // Unpredictable random numbers for identifiers, seeds and epochs.
 //
-// Each number costs a getrandom(2) call, so use a thread-local std::minstd_rand for jitter and sampling. Do not use
+// Each number costs a getrandom(2) call, which is too slow for the path of a cache hit. Do not use
 // these for encryption keys: in a simulation (deterministic_scheduler.h) they derive from the scheduler's seed.
 // Thread safety: may be called from any thread.
 #pragma once

@@ -1,6 +1,40 @@
 #include "ragfs/base/thread.h"
 
+#include <fmt/format.h>
+#include <pthread.h>
+
+#include <system_error>
+
+#include "ragfs/base/pause_point.h"
+
 namespace ragfs {
+namespace {
+
+std::thread named_thread(const char* name, std::function<void()> work) {
+  return std::thread([name, work = std::move(work)] {
+    (void)::pthread_setname_np(::pthread_self(), name);
+    work();
+  });
+}
+
+}  // namespace
+
+Result<void> Thread::start(const char* name, std::function<void()> work) {
+  try {
+    *this = Thread(name, std::move(work));
+    return {};
+  } catch (const std::system_error& error) {
+    return fail(ErrorCode::io,
+                fmt::format("cannot start the thread {}: {}; raise the limit on threads", name, error.what()));
+  }
+}
+
+Result<void> Thread::start_detached(const char* name, std::function<void()> work) {
+  Thread thread;
+  Result<void> started = thread.start(name, std::move(work));
+  if (started) thread.detach();
+  return started;
+}
 
 #if defined(RAGFS_TEST_HOOKS)
 
@@ -28,15 +62,16 @@ struct StartGuard {
 
 }  // namespace
 
-Thread::Thread(std::function<void()> work) {
+Thread::Thread(const char* name, std::function<void()> work) {
   auto* const scheduler = DeterministicScheduler::current();
   if (scheduler == nullptr) {
-    thread_ = std::thread(std::move(work));
+    RAGFS_PAUSE_POINT("thread.start");
+    thread_ = named_thread(name, std::move(work));
     return;
   }
-  state_ = scheduler->add_thread();
+  state_ = scheduler->add_thread(name);
   StartGuard start_guard{state_};
-  thread_ = std::thread([scheduler, state = state_, work = std::move(work)] {
+  thread_ = named_thread(name, [scheduler, state = state_, work = std::move(work)] {
     exit_notifier.scheduler = scheduler;
     exit_notifier.state = state;
     scheduler->enter_thread(state);
@@ -55,7 +90,7 @@ void Thread::join() {
 
 #else
 
-Thread::Thread(std::function<void()> work) : thread_(std::move(work)) {}
+Thread::Thread(const char* name, std::function<void()> work) : thread_(named_thread(name, std::move(work))) {}
 void Thread::join() { thread_.join(); }
 
 #endif

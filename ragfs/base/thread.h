@@ -1,7 +1,6 @@
-// Thread: a thread that is joined on destruction and is controlled by its creator's DeterministicScheduler, if any.
+// Thread: a named thread that is joined on destruction. Its creator's DeterministicScheduler, if any, controls it.
 //
-// Use it for every thread that runs cache, provider or store code, so that simulations can control its scheduling.
-// Other threads may use std::jthread.
+// Prefer ThreadPool or PeriodicTask. A plain Thread suits an event loop, or a single call that may never return.
 // Thread safety: an object belongs to one thread at a time.
 #pragma once
 
@@ -10,14 +9,16 @@
 #include <utility>
 
 #include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 class Thread {
  public:
   Thread() = default;
+  // `name` is a literal of at most 15 characters, such as "ragfs-scan". ps, top and gdb show it.
   // Throws std::system_error if the thread cannot be created.
-  explicit Thread(std::function<void()> work);
+  Thread(const char* name, std::function<void()> work);
   ~Thread() {
     if (thread_.joinable()) join();
   }
@@ -33,9 +34,14 @@ class Thread {
   Thread(const Thread&) = delete;
   Thread& operator=(const Thread&) = delete;
 
+  // Like the constructor, for an object without a thread. Errors: io.
+  Result<void> start(const char* name, std::function<void()> work);
+  // Starts a thread that is never joined, so `work` must own everything that it uses. Errors: io.
+  static Result<void> start_detached(const char* name, std::function<void()> work);
+
   bool joinable() const { return thread_.joinable(); }
   void join();
-  // Gives up the handle without joining. Also needed in a child of fork(), where the thread does not exist.
+  // Gives up the handle without joining.
   void detach() { thread_.detach(); }
 
  private:

@@ -7,7 +7,6 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/range_check.h"
-#include "ragfs/cache/jitter.h"
 
 namespace ragfs {
 namespace {
@@ -89,18 +88,15 @@ bool GuardedProvider::probe_if_due() {
     if (state_.load() != BreakerState::open || Clock::system().monotonic_ns() < probe_at_ns_) return false;
     state_.store(BreakerState::probing);
   }
-  probes_.fetch_add(1, std::memory_order_relaxed);
   const Result<void> healthy = provider_->health(Deadline::in_ms(config_.operation_timeout_ms));
   MutexLock lock(mutex_);
   if (!healthy) {
     count_error(healthy.error());
-    pause_ms_ = std::min(pause_ms_ * 2, config_.max_pause_ms);
     open_breaker_locked();
     return false;
   }
   successes_.fetch_add(1, std::memory_order_relaxed);
   failures_ = 0;
-  pause_ms_ = 0;
   end_open_period_locked();
   state_.store(BreakerState::closed);
   return true;
@@ -114,7 +110,7 @@ void GuardedProvider::end_open_period_locked() {
 void GuardedProvider::open_breaker_locked() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (open_since_ns_ == 0) open_since_ns_ = now_ns;
-  probe_at_ns_ = now_ns + jittered_ns(pause_ms_);
+  probe_at_ns_ = now_ns + backoff_.next_ns();
   state_.store(BreakerState::open);
 }
 
@@ -161,7 +157,7 @@ void GuardedProvider::count_failure() {
   const uint64_t window_calls = failures_ + (successes - std::min(successes, successes_at_window_start_));
   if (failures_ < config_.failures_to_open || failures_ * kMinFailureShareOneIn < window_calls) return;
   opened_.fetch_add(1, std::memory_order_relaxed);
-  pause_ms_ = config_.first_pause_ms;
+  backoff_.reset();
   open_breaker_locked();
 }
 
@@ -302,7 +298,6 @@ GuardCounts GuardedProvider::counts() const {
   counts.calls = calls_.load();
   counts.shed = shed_.load();
   counts.opened = opened_.load();
-  counts.probes = probes_.load();
   {
     MutexLock lock(mutex_);
     const int64_t current_ns = open_since_ns_ == 0 ? 0 : Clock::system().monotonic_ns() - open_since_ns_;

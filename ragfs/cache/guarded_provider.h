@@ -21,6 +21,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/backoff.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/stuck_keys.h"
@@ -51,9 +52,8 @@ struct GuardLatencies {
 
 struct GuardCounts {
   uint64_t calls = 0;
-  uint64_t shed = 0;    // calls rejected by the open breaker or by StuckKeys
-  uint64_t opened = 0;  // transitions from closed to open
-  uint64_t probes = 0;
+  uint64_t shed = 0;                               // calls rejected by the open breaker or by StuckKeys
+  uint64_t opened = 0;                             // transitions from closed to open
   uint64_t open_ns = 0;                            // total time during which the breaker was not closed
   std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
 };
@@ -146,7 +146,6 @@ class GuardedProvider {
   std::atomic<uint64_t> calls_{0};
   std::atomic<uint64_t> shed_{0};
   std::atomic<uint64_t> opened_{0};
-  std::atomic<uint64_t> probes_{0};
   std::atomic<bool> last_call_failed_{false};
   std::atomic<uint64_t> successes_{0};  // calls to a remote provider that did not count as failures
   std::array<std::atomic<uint64_t>, kErrorCodeCount> errors_{};
@@ -162,7 +161,7 @@ class GuardedProvider {
   int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t successes_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t probe_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t pause_ms_ RAGFS_GUARDED_BY(mutex_) = 0;
+  Backoff backoff_ RAGFS_GUARDED_BY(mutex_){config_.first_pause_ms, config_.max_pause_ms};
   int64_t open_since_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // 0 = the breaker is closed
   int64_t open_ns_ RAGFS_GUARDED_BY(mutex_) = 0;        // total of the earlier open periods
 };

@@ -7,7 +7,7 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/cache/jitter.h"
+#include "ragfs/base/backoff.h"
 
 namespace ragfs {
 namespace {
@@ -204,7 +204,7 @@ TEST(Jitter, StaysWithin25Percent) {
   int64_t min_ns = INT64_MAX;
   int64_t max_ns = 0;
   for (int i = 0; i < 1'000; ++i) {
-    const int64_t pause_ns = jittered_ns(100);
+    const int64_t pause_ns = Backoff(100, 100).next_ns();
     min_ns = std::min(min_ns, pause_ns);
     max_ns = std::max(max_ns, pause_ns);
   }

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <optional>
-#include <system_error>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
@@ -10,27 +9,13 @@
 
 namespace ragfs {
 
-ReadExecutor::~ReadExecutor() {
-  std::vector<Thread> threads;
-  {
-    MutexLock lock(mutex_);
-    stop_ = true;
-    work_available_.notify_all();
-    threads = std::move(threads_);
-  }
-  for (Thread& thread : threads) thread.join();
-}
+ReadExecutor::ReadExecutor(size_t width)
+    : width_(width), pool_({.name = "ragfs-read", .max_threads = kMaxWidening * width - 1}, [this] { run(); }) {}
 
 void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t workers) {
   for (size_t i = 0; i < workers && tickets_.size() < kMaxTickets; ++i) tickets_.push_back(batch);
-  for (size_t ready = idle_; ready < tickets_.size() && threads_.size() < std::max(workers, width_ - 1); ++ready) {
-    try {
-      threads_.emplace_back([this] { run(); });
-    } catch (const std::system_error&) {
-      break;  // the caller runs the remaining items
-    }
-  }
-  work_available_.notify_all();
+  // If no thread can be started, the caller runs all items.
+  for (size_t i = 0; i < workers && awake_ < std::max(workers, width_ - 1) && pool_.wake(); ++i) ++awake_;
 }
 
 // Only an object store (the trait recursive_listing) gets more than width_ reads. A database has a fixed pool of
@@ -73,12 +58,10 @@ std::shared_ptr<ReadExecutor::Batch> ReadExecutor::next_batch(const std::shared_
     --done->workers;
     worker_finished_.notify_all();
   }
-  while (tickets_.empty() && !stop_) {
-    ++idle_;
-    work_available_.wait_until(mutex_, Deadline::never());
-    --idle_;
+  if (tickets_.empty()) {
+    --awake_;
+    return nullptr;
   }
-  if (stop_) return nullptr;
   std::shared_ptr<Batch> batch = std::move(tickets_.front());
   tickets_.pop_front();
   ++batch->workers;

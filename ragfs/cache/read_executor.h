@@ -1,7 +1,7 @@
-// ReadExecutor: a thread pool that runs the backend reads of one batch concurrently.
+// ReadExecutor: runs the backend reads of one batch concurrently.
 //
 // The calling thread takes part and runs every item that no worker has started, so it never waits for queued work.
-// Threads are started on demand. Work that outlives its call belongs on the PrefetchExecutor.
+// Work that outlives its call belongs on the PrefetchExecutor.
 // A batch queues one "ticket" for each worker that it wants. A worker takes a ticket and runs items until none is left.
 // Bounds: kMaxWidening * width - 1 threads and kMaxTickets queued tickets.
 // Thread-safety: all methods may be called from any thread. No lock is held while an item runs.
@@ -12,11 +12,10 @@
 #include <deque>
 #include <functional>
 #include <memory>
-#include <vector>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/base/thread.h"
+#include "ragfs/base/thread_pool.h"
 
 namespace ragfs {
 
@@ -25,11 +24,7 @@ class MountState;
 class ReadExecutor {
  public:
   // `width`: the usual number of concurrent items of one batch, including the caller's; at least 1.
-  explicit ReadExecutor(size_t width) : width_(width) {}
-  // Joins the threads. No batch may be running.
-  ~ReadExecutor();
-  ReadExecutor(const ReadExecutor&) = delete;
-  ReadExecutor& operator=(const ReadExecutor&) = delete;
+  explicit ReadExecutor(size_t width);
 
   // Calls work(0) to work(count - 1) in any order and waits for all of them. `work` must not throw.
   void for_each(size_t count, const std::function<void(size_t)>& work) { for_each(count, work, width_); }
@@ -53,18 +48,16 @@ class ReadExecutor {
 
   void for_each(size_t count, const std::function<void(size_t)>& work, size_t width);
   void request_workers(const std::shared_ptr<Batch>& batch, size_t workers) RAGFS_REQUIRES(mutex_);
-  // Leaves the batch `done`, unless it is nullptr, and waits for the next one. Returns nullptr at shutdown.
+  // Leaves the batch `done`, unless it is nullptr, and takes the next ticket. Returns nullptr if there is none.
   std::shared_ptr<Batch> next_batch(const std::shared_ptr<Batch>& done);
   void run();
 
   const size_t width_;
   Mutex mutex_;
-  CondVar work_available_;
   CondVar worker_finished_;
-  bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
-  size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t awake_ RAGFS_GUARDED_BY(mutex_) = 0;                            // pending and running calls of run()
   std::deque<std::shared_ptr<Batch>> tickets_ RAGFS_GUARDED_BY(mutex_);  // one element per requested worker
-  std::vector<Thread> threads_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool pool_;
 };
 
 }  // namespace ragfs

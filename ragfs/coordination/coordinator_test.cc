@@ -188,7 +188,7 @@ TEST_F(CoordinatorTest, ConcurrentReadersShareOnePoll) {
   reader.reply_delay_ms = 1;
   reader.exchanges = 0;
   std::vector<Thread> threads;
-  for (int i = 0; i < 8; ++i) threads.emplace_back([&] { EXPECT_TRUE(reader->make_current({})); });
+  for (int i = 0; i < 8; ++i) threads.emplace_back("reader", [&] { EXPECT_TRUE(reader->make_current({})); });
   threads.clear();
   EXPECT_EQ(reader.exchanges, 1);
 }

@@ -1,7 +1,6 @@
 #include "ragfs/coordination/lease_renewer.h"
 
 #include <algorithm>
-#include <system_error>
 
 namespace ragfs {
 namespace {
@@ -20,19 +19,10 @@ constexpr int64_t kIdleRenewalTicks = 60;
 LeaseRenewer::LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs)
     : options_(options), follower_(follower), epochs_(epochs) {}
 
-LeaseRenewer::~LeaseRenewer() {
-  const MutexLock lock(mutex_);
-  stopping_ = true;
-  wakeup_.notify_all();
-}
-
 void LeaseRenewer::start() {
   if (started_.load() || started_.exchange(true)) return;
-  try {
-    thread_ = Thread([this] { run(); });
-  } catch (const std::system_error&) {
-    started_ = false;  // the next call tries again
-  }
+  next_tick_ = Deadline::in_ms(kRenewerTickMs);
+  if (!task_.wake_at(next_tick_)) started_ = false;  // the next call tries again
 }
 
 void LeaseRenewer::join_log() {
@@ -49,11 +39,7 @@ bool LeaseRenewer::renew_for_read(int64_t ring_timeout_ms, Deadline deadline) {
   if (follower_.is_blocked()) return false;
   catch_up(start_ns, ring_timeout_ms, Deadline::earlier(deadline, Deadline::in_ms(LogFollower::kRequestTimeoutMs)),
            deadline);
-  if (!polls_ahead_.load() && started_.load() && !follower_.session()->is_ring) {
-    const MutexLock lock(mutex_);
-    wakeup_requested_ = true;
-    wakeup_.notify_all();
-  }
+  if (!polls_ahead_.load() && task_.has_thread() && !follower_.session()->is_ring) (void)task_.wake();
   return follower_.covers(start_ns);
 }
 
@@ -73,22 +59,18 @@ void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wai
   });
 }
 
-void LeaseRenewer::run() {
-  const InterruptScope stop([this] { return stopping_.load(); });
-  Deadline next_tick = Deadline::in_ms(kRenewerTickMs);
-  Deadline next_poll = Deadline::never();
-  while (wait_for_work(Deadline::earlier(next_tick, next_poll))) {
-    const bool was_read = follower_.take_was_read();
-    if (was_read) recently_read_until_ = Deadline::in_ms(kRecentReadMs);
-    if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(kRecentUseMs);
-    if (next_tick.expired()) {
-      next_tick = Deadline::in_ms(kRenewerTickMs);
-      tick();
-    }
-    next_poll = poll_ahead();
-    polls_ahead_ = !next_poll.is_never();
-    follower_.report_change();
+Deadline LeaseRenewer::run() {
+  const bool was_read = follower_.take_was_read();
+  if (was_read) recently_read_until_ = Deadline::in_ms(kRecentReadMs);
+  if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(kRecentUseMs);
+  if (next_tick_.expired()) {
+    next_tick_ = Deadline::in_ms(kRenewerTickMs);
+    tick();
   }
+  const Deadline next_poll = poll_ahead();
+  polls_ahead_ = !next_poll.is_never();
+  follower_.report_change();
+  return Deadline::earlier(next_tick_, next_poll);
 }
 
 void LeaseRenewer::tick() {
@@ -109,12 +91,12 @@ void LeaseRenewer::tick() {
     ticks_since_renewal_ = 0;
     epochs_.renew_in_background();
   }
-  if (!options_.caches || stopping_) return;
+  if (!options_.caches || task_.stopping()) return;
   catch_up(options_.clock->monotonic_ns(), kReadRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
 }
 
 Deadline LeaseRenewer::poll_ahead() {
-  if (recently_read_until_.expired() || follower_.is_blocked() || !options_.caches || stopping_) return {};
+  if (recently_read_until_.expired() || follower_.is_blocked() || !options_.caches || task_.stopping()) return {};
   const std::shared_ptr<LogSession> session = follower_.session();
   if (session->is_ring) return {};
   const int64_t interval_ns = std::max(session->grant.read_lease_ns / 2, kNsPerMs / 2);
@@ -125,14 +107,6 @@ Deadline LeaseRenewer::poll_ahead() {
     poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.exchange(*session, nullptr, 0, Deadline::never()); });
   }
   return next;
-}
-
-bool LeaseRenewer::wait_for_work(Deadline deadline) {
-  const MutexLock lock(mutex_);
-  while (!stopping_ && !wakeup_requested_ && wakeup_.wait_until(mutex_, deadline)) {
-  }
-  wakeup_requested_ = false;
-  return !stopping_;
 }
 
 }  // namespace ragfs

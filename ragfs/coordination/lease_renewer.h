@@ -11,7 +11,7 @@
 
 #include <atomic>
 
-#include "ragfs/base/thread.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/coordination/epoch_tracker.h"
 
 namespace ragfs {
@@ -23,10 +23,8 @@ class LeaseRenewer {
   // The same for a mark outside a read.
   static constexpr int64_t kMarkRingTimeoutMs = 100;
 
-  // The arguments must outlive the renewer.
+  // The arguments must outlive the renewer. Its destructor interrupts a running request of the background thread.
   LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
-  // Interrupts a running request of the background thread.
-  ~LeaseRenewer();
 
   // Starts the background thread, unless it is running. Without it, a node is slower but never stale.
   void start();
@@ -41,12 +39,10 @@ class LeaseRenewer {
   // Obtains a presence lease, a floor and a read lease that cover `at_ns`, as far as they are missing.
   // `wait` limits the wait for another thread that is doing so. `deadline` limits the request to the log.
   void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
-  void run();
+  Deadline run();
   void tick();
   // Polls Redis before the read lease ends. Returns the time of the next poll.
   Deadline poll_ahead();
-  // Returns false when the renewer is being destroyed.
-  bool wait_for_work(Deadline deadline);
 
   const CoordinatorOptions& options_;
   LogFollower& follower_;
@@ -57,17 +53,14 @@ class LeaseRenewer {
   std::atomic<bool> was_used_{false};
   std::atomic<bool> polls_ahead_{false};
   std::atomic<bool> started_{false};
-  std::atomic<bool> stopping_{false};
 
   // Used by the background thread only.
+  Deadline next_tick_;  // start() sets the first one
   Deadline recently_read_until_ = Deadline::at_ns(0);
   Deadline recently_used_until_ = Deadline::at_ns(0);
   int64_t ticks_since_renewal_ = 0;
 
-  Mutex mutex_;
-  CondVar wakeup_;
-  bool wakeup_requested_ RAGFS_GUARDED_BY(mutex_) = false;
-  Thread thread_;  // last, so that it is joined first
+  PeriodicTask task_{"ragfs-leases", [this] { return run(); }};
 };
 
 }  // namespace ragfs

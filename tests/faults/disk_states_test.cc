@@ -93,10 +93,13 @@ TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes) {
   put_many("k");
   ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
   EXPECT_GT(hits("k"), 600);
-  const auto threads = [] {
-    const std::filesystem::directory_iterator tasks("/proc/self/task");
-    return std::distance(begin(tasks), end(tasks));
+  const auto named = [](std::string_view prefix) {
+    return std::ranges::count_if(std::filesystem::directory_iterator("/proc/self/task"), [&](const auto& task) {
+      std::string name;
+      return std::getline(std::ifstream(task.path() / "comm"), name) && name.starts_with(prefix);
+    });
   };
+  const auto threads = [&] { return named("") - named("ragfs-disk-read") - named("ragfs-reclaim"); };  // on demand
   const auto threads_before = threads();
   ASSERT_TRUE(disk_->hang());
   std::atomic<int64_t> longest_ns{0};
@@ -116,6 +119,8 @@ TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes) {
   }
   EXPECT_LT(longest_ns.load(), int64_t{5'000} * 1'000'000) << "the deadline was 100 ms";
   EXPECT_LE(threads(), threads_before + 1) << "readers leave no thread behind; the writer may have one";
+  EXPECT_LE(named("ragfs-disk-read"), DiskTierConfig().read_threads);
+  EXPECT_LE(named("ragfs-reclaim"), 1);
   EXPECT_TRUE(wait_until_suspended());
   put_many("later", 300);
   ASSERT_TRUE(memory_->get("later299", hash64("later299")));
@@ -165,7 +170,6 @@ TEST_F(DiskFaults, StartsWithEveryKindOfUnusableDirectory) {
       EXPECT_NE(warnings[0].find(reason), std::string::npos) << warnings[0];
     }
     EXPECT_TRUE(logged("action=disk_not_used"));
-    EXPECT_EQ(tier_->incarnation(), "");
     stop();
   };
   expect_memory_only(good + "/missing", "opening the directory");

@@ -23,12 +23,12 @@ class Server:
 
     `server`, `cache` and `mounts` are YAML for the configuration file. `before(home)` runs before the start.
     `home_arguments` are command-line arguments in which HOME stands for the temporary directory.
-    `prefix` is a command that runs the server.
+    `prefix` is a command that runs the server. Without `default_mounts`, it has only `mounts`.
     If the server fails to start, `url` is empty and `start_error` holds its standard error.
     """
 
     def __init__(self, server="", arguments=(), environment=None, cache="{}", mounts="", before=None,
-                 home_arguments=(), prefix=()):
+                 home_arguments=(), prefix=(), default_mounts=True):
         self.folder = tempfile.TemporaryDirectory(prefix="ragfs-http-")
         self.home = Path(self.folder.name)
         self.data = self.home / "data"
@@ -37,10 +37,11 @@ class Server:
             before(self.home)
         self.config = self.home / "ragfs.yaml"
         lines = "".join(f"  {line}\n" for line in ["address: 127.0.0.1:0", *server.splitlines()])
+        if default_mounts:
+            mounts = (f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
+                      f"      - {{path: /memfs, type: memfs}}\n{mounts}")
         self.config.write_text(
-            "storage:\n  agfs:\n    mounts:\n"
-            f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
-            f"      - {{path: /memfs, type: memfs}}\n{mounts}"
+            f"storage:\n  agfs:\n    mounts:\n{mounts}"
             f"    cache: {cache}\nserver:\n{lines}", errors="surrogateescape")
         arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")

@@ -188,28 +188,27 @@ RedisQueueStore::RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::stri
       elect_leader_(kElectLeader),
       resign_(kResign),
       requeue_(kRequeue),
+      heartbeat_task_("ragfs-queue",
+                      [this] {
+                        heartbeat();
+                        return Deadline::in_ms(times_.heartbeat_interval_ms);
+                      }),
       fork_guard_([this] { reset_in_child(); }) {
-  start_heartbeat();
+  (void)start_heartbeat();  // take() tries again
 }
 
-void RedisQueueStore::start_heartbeat() {
-  const MutexLock lock(mutex_);
-  if (!heartbeat_thread_.joinable()) heartbeat_thread_ = std::thread([this] { heartbeat_loop(); });
+Result<void> RedisQueueStore::start_heartbeat() {
+  return heartbeat_task_.has_thread() ? Result<void>() : heartbeat_task_.wake();
 }
 
 void RedisQueueStore::reset_in_child() {
-  abandon(&mutex_, &changed_, &taken_, &heartbeat_thread_);
+  abandon(&mutex_, &taken_);
   instance_ = random_uuid();
 }
 
 RedisQueueStore::~RedisQueueStore() {
-  if (!heartbeat_thread_.joinable()) return;  // a forked child that never called take()
-  {
-    const MutexLock lock(mutex_);
-    stopping_ = true;
-    changed_.notify_all();
-  }
-  heartbeat_thread_.join();
+  if (!heartbeat_task_.has_thread()) return;  // a forked child that never called take()
+  heartbeat_task_.stop();
   (void)run(resign_, "", {alive_key(instance_), prefix_ + "recovery:leader"}, {instance_});
 }
 
@@ -304,7 +303,7 @@ Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& m
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
-  start_heartbeat();
+  if (auto started = start_heartbeat(); !started) return std::unexpected(started.error());
   const auto taken =
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
           {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.heartbeat_ttl_ms),
@@ -393,17 +392,6 @@ Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_vi
   taken_.erase(text);
   if (*done == 0) return unknown_message_id();
   return {};
-}
-
-void RedisQueueStore::heartbeat_loop() {
-  while (true) {
-    heartbeat();
-    const Deadline next = Deadline::in_ms(times_.heartbeat_interval_ms);
-    const MutexLock lock(mutex_);
-    while (!stopping_ && changed_.wait_until(mutex_, next)) {
-    }
-    if (stopping_) return;
-  }
 }
 
 void RedisQueueStore::heartbeat() {

@@ -16,11 +16,11 @@
 #include <memory>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <vector>
 
 #include "ragfs/backends/queue/queue_store.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/redis_client.h"
 
@@ -71,9 +71,8 @@ class RedisQueueStore final : public QueueStore {
                            const std::vector<std::string>& arguments);
   // `mode` is "clear", or "remove" to delete the queue too.
   Result<void> delete_messages(std::string_view queue, std::string_view mode);
-  void start_heartbeat();
+  Result<void> start_heartbeat();
   void reset_in_child();
-  void heartbeat_loop();
   void heartbeat();
   // Requeues abandoned messages. Only the leader examines the messages of other consumers.
   Result<void> recover(const std::string& queue, bool is_leader);
@@ -97,11 +96,9 @@ class RedisQueueStore final : public QueueStore {
   const RedisScript resign_;
   const OnceScript requeue_;
   Mutex mutex_;
-  CondVar changed_;
-  bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   // The queue of each message that this store has delivered and that is not yet acknowledged, by message ID.
   std::map<std::string, std::string, std::less<>> taken_ RAGFS_GUARDED_BY(mutex_);
-  std::thread heartbeat_thread_;  // started under mutex_
+  PeriodicTask heartbeat_task_;
   const ForkGuard fork_guard_;
 };
 

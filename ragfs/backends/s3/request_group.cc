@@ -10,8 +10,8 @@
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/key_probe.h"
+#include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
-#include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/lock_expiry.h"
@@ -19,18 +19,12 @@
 namespace ragfs::s3 {
 namespace {
 
-constexpr int64_t kInitialBackoffMs = 50;
-constexpr int64_t kMaxBackoffMs = 5'000;
+constexpr int64_t kMaxRetryAfterMs = 5'000;
+constexpr Backoff kRequestBackoff(/*first_ms=*/40, /*max_ms=*/4'000);
 constexpr int64_t kSlowTimeoutFactor = 15;  // multiplies the stall timeout of is_slow requests
 constexpr int kMaxStalledAttempts = 2;      // each one takes a whole stall timeout
 constexpr int64_t kLockCheckMs = 250;
 constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
-
-// Exponential backoff. Half of the delay is random, so that callers that failed together do not retry together.
-int64_t backoff_ms(int attempt) {
-  const int64_t full = std::min(kInitialBackoffMs << std::min(attempt - 1, 10), kMaxBackoffMs);
-  return full / 2 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(full / 2 + 1));
-}
 
 std::string describe_request(const S3Request& request) {
   if (request.key.empty()) return request.method == "GET" ? "listing" : "deleting";
@@ -88,6 +82,11 @@ void apply_ignored_range(const S3Request& request, S3Response& response) {
   const bool starts_at_offset =
       response.http.header("content-range").starts_with(fmt::format("bytes {}-", request.range_offset));
   std::string& body = response.http.body;
+  if (response.http.header("content-range").empty()) {  // Bucket::parse_get() takes the object's size from it
+    const bool may_be_part = body.size() == request.range_bytes;
+    response.http.headers.emplace_back("content-range",
+                                       may_be_part ? "bytes */*" : fmt::format("bytes */{}", body.size()));
+  }
   if (!starts_at_offset) body.erase(0, request.range_offset);
   if (request.range_bytes != 0 && request.range_bytes < body.size()) body.resize(request.range_bytes);
 }
@@ -338,7 +337,8 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
   pending.last_error = error;
   const int counted = pending.attempt - pending.throttled_attempts;
-  const int64_t wait_ms = std::max(backoff_ms(std::max(counted, std::min(pending.attempt, 5))), min_delay_ms);
+  const int64_t backoff_ns = kRequestBackoff.delay_ns(std::max(counted, std::min(pending.attempt, 5)));
+  const int64_t wait_ms = std::max(backoff_ns / kNsPerMs, min_delay_ms);
   const bool exhausted = counted >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
   if (exhausted || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
     error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
@@ -396,7 +396,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
     Error error = error_of(response, describe_request(pending.request), endpoint_->config);
     error.code = busy || response.status < 500 ? ErrorCode::io : ErrorCode::network;
-    return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxBackoffMs));
+    return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxRetryAfterMs));
   }
   if (response.status == 401 || response.status == 403) ++stats.denied;
   if (fall_back(pending, response) || correct_auth(pending, response)) {

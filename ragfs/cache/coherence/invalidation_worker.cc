@@ -8,7 +8,6 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/coherence/validation.h"
 #include "ragfs/cache/format/envelope.h"
-#include "ragfs/cache/jitter.h"
 
 namespace ragfs {
 namespace {
@@ -34,33 +33,16 @@ InvalidationWorker::InvalidationWorker(const CoherenceConfig& config, const Doma
       tiers_(tiers),
       backends_(backends),
       counters_(counters),
-      swept_ns_(clock.monotonic_ns()),
-      thread_([this] { run(); }) {}
+      swept_ns_(clock.monotonic_ns()) {}
 
-InvalidationWorker::~InvalidationWorker() {
-  {
-    const MutexLock lock(mutex_);
-    stop_ = true;
-    wake_.notify_all();
-  }
-  thread_.join();
-}
-
-void InvalidationWorker::run() {
-  while (wait_for_work()) {
-    while (std::optional<Retry> retry = take_due_retry()) attempt(*retry);
-    if (is_sweep_due()) (void)sweep();  // after an error, the subtrees wait for the next sweep
-  }
-}
-
-bool InvalidationWorker::wait_for_work() {
+Deadline InvalidationWorker::run() {
+  while (std::optional<Retry> retry = take_due_retry()) attempt(*retry);
+  if (is_sweep_due()) (void)sweep();  // after an error, the subtrees wait for the next sweep
   const MutexLock lock(mutex_);
-  if (stop_) return false;
+  if (retries_.empty() && unswept_.empty()) return Deadline::never();
   // A test's clock may stand still or jump, so the wait uses real time and is short.
   const int64_t wait_ns = retries_.empty() ? kNsPerSec : retries_.begin()->first - clock_.monotonic_ns();
-  const bool idle = retries_.empty() && unswept_.empty();
-  wake_.wait_until(mutex_, idle ? Deadline::never() : Deadline::in_ns(std::clamp(wait_ns, kNsPerMs, kNsPerSec)));
-  return !stop_;
+  return Deadline::in_ns(std::clamp(wait_ns, kNsPerMs, kNsPerSec));
 }
 
 // --- Retries ---
@@ -69,26 +51,26 @@ void InvalidationWorker::retry_delete(const CacheKey& key) {
   const MutexLock lock(mutex_);
   if (pending() >= config_.max_pending) return counters_.add(CacheCounter::retry_queue_overflow);
   ++pending_;
-  schedule({key, config_.retry_first_ms});
-  wake_.notify_one();
+  schedule({key, Backoff(config_.retry_first_ms, config_.retry_max_ms)});
+  (void)task_.wake();
 }
 
-void InvalidationWorker::schedule(const Retry& retry) {
-  retries_.emplace(clock_.monotonic_ns() + jittered_ns(retry.backoff_ms), retry);
+void InvalidationWorker::schedule(Retry retry) {
+  const int64_t due_ns = clock_.monotonic_ns() + retry.backoff.next_ns();
+  retries_.emplace(due_ns, retry);
 }
 
 std::optional<InvalidationWorker::Retry> InvalidationWorker::take_due_retry() {
   const MutexLock lock(mutex_);
-  if (stop_ || retries_.empty() || retries_.begin()->first > clock_.monotonic_ns()) return std::nullopt;
+  if (task_.stopping() || retries_.empty() || retries_.begin()->first > clock_.monotonic_ns()) return std::nullopt;
   return retries_.extract(retries_.begin()).mapped();
 }
 
 void InvalidationWorker::attempt(Retry retry) {
-  counters_.add(CacheCounter::delete_retried);
   RAGFS_PAUSE_POINT("invalidation.before_erase");
   const bool erased = tiers_.provider().erase(retry.key, Deadline::never()).has_value();
   const MutexLock lock(mutex_);
-  if (!erased) return schedule({retry.key, std::min(retry.backoff_ms * 2, config_.retry_max_ms)});
+  if (!erased) return schedule(retry);
   if (--pending_ == 0) idle_.notify_all();
 }
 
@@ -105,12 +87,12 @@ void InvalidationWorker::sweep_later(ObjectId subtree) {
   if (!tiers_.provider().capabilities().enumerates) return;
   const MutexLock lock(mutex_);
   if (unswept_.size() < config_.max_pending) unswept_.insert(subtree);
-  if (unswept_.size() == 1 || unswept_.size() == config_.sweep_records) wake_.notify_one();
+  if (unswept_.size() == 1 || unswept_.size() == config_.sweep_records || !task_.has_thread()) (void)task_.wake();
 }
 
 bool InvalidationWorker::is_sweep_due() {
   const MutexLock lock(mutex_);
-  if (stop_ || unswept_.empty()) return false;
+  if (task_.stopping() || unswept_.empty()) return false;
   const int64_t interval_ns = config_.sweep_interval_ms * kNsPerMs;
   const bool waited = interval_ns > 0 && clock_.monotonic_ns() - swept_ns_ >= interval_ns;
   return waited || unswept_.size() >= config_.sweep_records;
@@ -137,7 +119,12 @@ Result<uint64_t> InvalidationWorker::sweep() {
   Result<uint64_t> erased = tiers_.provider().erase_if(should_erase);
   if (tiers_.near() != nullptr) tiers_.near()->erase_if(should_erase);
   RAGFS_PAUSE_POINT("invalidation.swept");
-  if (!erased) std::ranges::for_each(removed, [this](ObjectId subtree) { sweep_later(subtree); });
+  if (erased || removed.empty()) return erased;
+  const MutexLock lock(mutex_);
+  for (const ObjectId subtree : removed) {
+    if (unswept_.size() < config_.max_pending) unswept_.insert(subtree);
+  }
+  (void)task_.wake_at(Deadline::in_ns(kNsPerSec));  // not at once, or a failing provider would cause a busy loop
   return erased;
 }
 

@@ -12,8 +12,9 @@
 #include <optional>
 #include <unordered_set>
 
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/base/thread.h"
 #include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
@@ -24,13 +25,9 @@ namespace ragfs {
 
 class InvalidationWorker {
  public:
-  // Starts the thread.
+  // The references must outlive this object. Its destructor discards pending work.
   InvalidationWorker(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
                      BackendRegistry& backends, CacheCounters& counters);
-  // Stops the thread and discards pending work.
-  ~InvalidationWorker();
-  InvalidationWorker(const InvalidationWorker&) = delete;
-  InvalidationWorker& operator=(const InvalidationWorker&) = delete;
 
   // Deletes `key` until the provider confirms it, with exponential backoff.
   void retry_delete(const CacheKey& key);
@@ -47,17 +44,15 @@ class InvalidationWorker {
  private:
   struct Retry {
     CacheKey key;
-    int64_t backoff_ms;  // that precedes this attempt
+    Backoff backoff;
   };
   using Subtrees = std::unordered_set<ObjectId>;
 
-  void run();
-  void schedule(const Retry& retry) RAGFS_REQUIRES(mutex_);
+  Deadline run();
+  void schedule(Retry retry) RAGFS_REQUIRES(mutex_);
   std::optional<Retry> take_due_retry();
   void attempt(Retry retry);
   bool is_sweep_due();
-  // Sleeps until there may be work. Returns false at shutdown.
-  bool wait_for_work();
 
   const CoherenceConfig& config_;
   const DomainClock& clock_;
@@ -67,13 +62,12 @@ class InvalidationWorker {
 
   std::atomic<size_t> pending_{0};  // retries_, and the one being attempted; changed under the mutex
   Mutex mutex_;
-  CondVar wake_;
   CondVar idle_;
-  bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   std::multimap<int64_t, Retry> retries_ RAGFS_GUARDED_BY(mutex_);  // by their monotonic due time
   Subtrees unswept_ RAGFS_GUARDED_BY(mutex_);
   int64_t swept_ns_ RAGFS_GUARDED_BY(mutex_);  // the start of the last sweep
-  Thread thread_;
+  // If its thread cannot be started, the work waits for the next delete or sweep.
+  PeriodicTask task_{"ragfs-cleanup", [this] { return run(); }};
 };
 
 }  // namespace ragfs

@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -23,15 +22,9 @@ Result<void> PrefetchConfig::validate() const {
 }
 
 PrefetchExecutor::~PrefetchExecutor() {
-  std::list<Thread> threads;
-  {
-    MutexLock lock(mutex_);
-    stop_ = true;
-    work_available_.notify_all();
-    threads = std::move(threads_);
-    if (retired_.joinable()) threads.push_back(std::move(retired_));
-  }
-  for (Thread& thread : threads) thread.join();
+  MutexLock lock(mutex_);
+  stop_ = true;
+  stop_requested_.notify_all();
 }
 
 size_t PrefetchExecutor::queued_locked() const {
@@ -47,12 +40,7 @@ size_t PrefetchExecutor::queued() const {
 
 bool PrefetchExecutor::is_sleeping() const {
   MutexLock lock(mutex_);
-  return !has_monitor_ && running_ == 0 && idle_ == threads_.size();
-}
-
-size_t PrefetchExecutor::threads() const {
-  MutexLock lock(mutex_);
-  return threads_.size();
+  return !has_monitor_ && running_ == 0;
 }
 
 bool PrefetchExecutor::make_room(PrefetchPriority priority) {
@@ -65,16 +53,6 @@ bool PrefetchExecutor::make_room(PrefetchPriority priority) {
   return false;
 }
 
-void PrefetchExecutor::start_thread() {
-  if (idle_ >= queued_locked() || threads_.size() >= config_.concurrency) return;
-  const auto self = threads_.emplace(threads_.end());
-  try {
-    *self = Thread([this, self] { run(self); });
-  } catch (const std::system_error&) {
-    threads_.erase(self);  // the task stays queued until a thread is available
-  }
-}
-
 void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
   MutexLock lock(mutex_);
   const bool accepted =
@@ -82,8 +60,7 @@ void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, s
   if (!accepted) return owner.add(CacheCounter::prefetch_dropped);  // `task` is destroyed after `lock`
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
   if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();
-  start_thread();
-  if (!has_monitor_) work_available_.notify_one();
+  if (!has_monitor_) (void)pool_.wake();  // after an error, the task stays queued until a thread can be started
 }
 
 // --- Throttling ---
@@ -182,27 +159,18 @@ bool PrefetchExecutor::wait_until_idle(Deadline deadline) {
   return true;
 }
 
-PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done, std::list<Thread>::iterator self, Thread& to_join) {
+PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
     --running_;
     --owners_[done].running;
     task_ended_.notify_all();
   }
-  const Deadline idle_until = Deadline::in_ms(config_.idle_ms);
   while (!stop_) {
     if (queued_locked() > 0 && may_begin()) return take();
-    const bool is_monitor = !has_monitor_ && !may_sleep();
-    if (!is_monitor && idle_until.expired()) {
-      to_join = std::exchange(retired_, std::move(*self));
-      threads_.erase(self);
-      break;
-    }
-    ++idle_;
-    has_monitor_ |= is_monitor;
-    (void)work_available_.wait_until(mutex_, is_monitor ? Deadline::in_ns(busy() ? kWindowNs : kTickNs) : idle_until);
-    --idle_;
-    if (!is_monitor) continue;
+    if (has_monitor_ || may_sleep()) break;
+    has_monitor_ = true;
+    (void)stop_requested_.wait_until(mutex_, Deadline::in_ns(busy() ? kWindowNs : kTickNs));
     has_monitor_ = false;
     measure_read_rate();
   }
@@ -210,26 +178,26 @@ PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done, std::list<Thr
 }
 
 PrefetchExecutor::Task PrefetchExecutor::take() {
-  if (idle_ > 0) work_available_.notify_one();  // to run the next task or become the monitor
   for (size_t priority = kPrefetchPriorities; priority-- > 0;) {
     if (queues_[priority].empty()) continue;
     Task task = std::move(queues_[priority].front());
     queues_[priority].pop_front();
     ++running_;
     ++owners_[task.owner].running;
+    // Another thread runs the next task or becomes the monitor.
+    if (queued_locked() > 0 || (!has_monitor_ && !may_sleep())) (void)pool_.wake();
     return task;
   }
   return {};
 }
 
-void PrefetchExecutor::run(std::list<Thread>::iterator self) {
+void PrefetchExecutor::run() {
   // Affects only this thread. A failure is harmless.
   constexpr int kNiceness = 10;
   (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNiceness);
   CacheCounters* done = nullptr;
-  Thread to_join;
   while (true) {
-    const Task task = next(done, self, to_join);
+    const Task task = next(done);
     if (!task.run) return;
     task.run();
     done = task.owner;

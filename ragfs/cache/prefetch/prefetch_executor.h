@@ -1,8 +1,7 @@
-// PrefetchExecutor: a thread pool with a priority queue and a byte budget, for best-effort prefetch tasks.
+// PrefetchExecutor: a priority queue and a byte budget, for best-effort prefetch tasks.
 //
 // If the queue is full, a new task replaces the oldest task of the lowest priority below its own, or is dropped. Each
-// task has an owner: a mount, identified by its CacheCounters. Threads start on demand, run at a lower OS
-// priority and end when they are idle.
+// task has an owner: a mount, identified by its CacheCounters. The threads run at a lower OS priority.
 //
 // Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
@@ -19,11 +18,10 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <list>
 #include <map>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/base/thread.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/prefetch/prefetch_budget.h"
 #include "ragfs/cache/prefetch/prefetch_config.h"
@@ -62,7 +60,7 @@ class PrefetchExecutor {
   size_t queued() const;
   // True if all threads, including the monitor, sleep until the next task. For tests.
   bool is_sleeping() const;
-  size_t threads() const;
+  size_t threads() const { return pool_.threads(); }
 
   const PrefetchConfig& config() const { return config_; }
 
@@ -95,18 +93,17 @@ class PrefetchExecutor {
   // Drops one task of a lower priority. Returns false if there is none.
   bool make_room(PrefetchPriority priority) RAGFS_REQUIRES(mutex_);
   size_t queued_locked() const RAGFS_REQUIRES(mutex_);
-  void start_thread() RAGFS_REQUIRES(mutex_);
-  // Counts a task of the owner `done` as finished, unless it is nullptr, and waits for the next. Empty if the thread
-  // must end. `to_join` may then receive a thread that has ended earlier.
-  Task next(CacheCounters* done, std::list<Thread>::iterator self, Thread& to_join);
-  void run(std::list<Thread>::iterator self);
+  // Counts a task of the owner `done` as finished, unless it is nullptr, and takes the next. Acts as the monitor
+  // meanwhile, if one is needed. Empty if there is nothing to do for this thread.
+  Task next(CacheCounters* done);
+  void run();
 
   const PrefetchConfig config_;
   PrefetchBudget budget_;
   const Clock& rate_clock_;
   std::atomic<bool> busy_{false};
   mutable Mutex mutex_;
-  CondVar work_available_;
+  CondVar stop_requested_;
   CondVar task_ended_;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   bool has_monitor_ RAGFS_GUARDED_BY(mutex_) = false;  // a thread is acting as the monitor
@@ -115,12 +112,11 @@ class PrefetchExecutor {
   uint64_t reads_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t measured_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // end of the last window
   int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;             // end of the last window with a low rate
-  size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::array<std::deque<Task>, kPrefetchPriorities> queues_ RAGFS_GUARDED_BY(mutex_);
   std::map<const CacheCounters*, Owner> owners_ RAGFS_GUARDED_BY(mutex_);
-  std::list<Thread> threads_ RAGFS_GUARDED_BY(mutex_);
-  Thread retired_ RAGFS_GUARDED_BY(mutex_);  // the last thread that ended; the next one or the destructor joins it
+  ThreadPool pool_{{.name = "ragfs-prefetch", .max_threads = config_.concurrency, .idle_ms = config_.idle_ms},
+                   [this] { run(); }};
 };
 
 }  // namespace ragfs

@@ -4,10 +4,8 @@
 
 #include <algorithm>
 #include <exception>
-#include <system_error>
 #include <utility>
 
-#include "ragfs/base/interrupt.h"
 #include "ragfs/cache/scan/scan.h"
 
 namespace ragfs {
@@ -29,7 +27,7 @@ int64_t scan_period_ns(const CachedMountConfig& config) {
 
 size_t Scanner::max_requests(const CachedMountConfig& config) {
   const bool may_confirm = config.enabled && config.revalidate_ms != 0 && !config.use.shared;
-  if (config.key_lister == nullptr || !may_confirm || config.identity_prefix != "/") return 0;
+  if (config.key_lister == nullptr || !may_confirm) return 0;
   const int64_t seconds = std::max(scan_period_ns(config), kNsPerMinute) / kNsPerSec;
   return std::min(static_cast<size_t>(config.scan_requests_per_minute * seconds / 60), kMaxScanRequests);
 }
@@ -46,25 +44,19 @@ Scanner::Scanner(MountState& mount, const DomainClock& clock, const CachedMountC
       tokens_(2.0 * static_cast<double>(max_requests_)),
       refilled_at_ns_(clock.now_ns()) {}
 
-void Scanner::report(PathView path, ObjectKind kind, Event event) {
-  {
-    const MutexLock lock(mutex_);
-    if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
-    is_urgent_ = is_urgent_ || event == Event::unconfirmed || reports_.size() >= kMaxReports / 4;
-    if (is_urgent_) wakeup_.notify_one();
-  }
-  if (started_.exchange(true)) return;
-  try {
-    thread_ = Thread([this] { run(); });
-  } catch (const std::system_error&) {
-    started_ = false;  // the next call tries again
-  }
+Scanner::~Scanner() {
+  task_.stop();
+  if (is_in_use_) --active_scanners_;
 }
 
-void Scanner::stop() {
+void Scanner::report(PathView path, ObjectKind kind, Event event) {
   const MutexLock lock(mutex_);
-  stopping_ = true;
-  wakeup_.notify_one();
+  if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
+  if (!task_.has_thread()) {
+    next_scan_ns_ = clock_.now_ns() + period_ns_;
+    (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));  // or the next call tries again
+  }
+  if (event == Event::unconfirmed || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
@@ -77,27 +69,19 @@ void Scanner::set_warning(std::string warning) {
   warning_ = std::move(warning);
 }
 
-void Scanner::run() {
-  const InterruptScope interrupt([this] { return stopping_.load(); });
-  next_scan_ns_ = clock_.now_ns() + period_ns_;
-  while (!stopping_) {
-    try {
-      step(take_reports());
-    } catch (const std::exception&) {
-      set_warning("the last scan was aborted, so reads may wait for a version check; check the memory limit");
-    }
+Deadline Scanner::run() {
+  try {
+    step(take_reports());
+  } catch (const std::exception&) {
+    set_warning("the last scan was aborted, so reads may wait for a version check; check the memory limit");
   }
-  if (is_in_use_) --active_scanners_;
+  const int64_t until_scan_ns = next_scan_ns_ - clock_.now_ns();
+  const int64_t wait_ns = until_scan_ns > 0 ? until_scan_ns : is_in_use_ ? period_ns_ / 8 : period_ns_;
+  return Deadline::in_ns(std::min(wait_ns, kScannerTickNs));
 }
 
 std::vector<Scanner::Report> Scanner::take_reports() {
-  const int64_t until_scan_ns = next_scan_ns_ - clock_.now_ns();
-  const int64_t wait_ns = until_scan_ns > 0 ? until_scan_ns : is_in_use_ ? period_ns_ / 8 : period_ns_;
-  const Deadline tick = Deadline::in_ns(std::min(wait_ns, kScannerTickNs));
   const MutexLock lock(mutex_);
-  while (!stopping_ && !is_urgent_ && wakeup_.wait_until(mutex_, tick)) {
-  }
-  is_urgent_ = false;
   return std::exchange(reports_, {});
 }
 
@@ -115,7 +99,7 @@ void Scanner::step(const std::vector<Report>& reports) {
   update_use(!unconfirmed.empty(), now_ns);
   const double refill = requests_in(now_ns - std::exchange(refilled_at_ns_, now_ns));
   tokens_ = std::max(tokens_, std::min(tokens_ + refill, static_cast<double>(max_requests_)));
-  if (!is_in_use_ || stopping_ || (unconfirmed.empty() && now_ns < next_scan_ns_)) return;
+  if (!is_in_use_ || task_.stopping() || (unconfirmed.empty() && now_ns < next_scan_ns_)) return;
 
   const MountPath root(mount_, PathView());
   if (!root.at.make_current(Deadline::in_ns(kScannerTickNs))) return;
@@ -156,7 +140,7 @@ double Scanner::requests_in(int64_t duration_ns) const {
 Context Scanner::scan_context() const {
   Context ctx;
   ctx.deadline = Deadline::in_ns(next_scan_ns_ - clock_.now_ns());
-  ctx.cancelled = &stopping_;
+  ctx.cancelled = &task_.stopping();
   return ctx;
 }
 

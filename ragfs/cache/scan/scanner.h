@@ -12,8 +12,8 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/base/thread.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/scan/scan_plan.h"
 
@@ -34,12 +34,12 @@ class Scanner {
   // equally.
   Scanner(MountState& mount, const DomainClock& clock, const CachedMountConfig& config,
           std::atomic<int>& active_scanners);
-  ~Scanner() { stop(); }
+  ~Scanner();
 
   // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
   void report(PathView path, ObjectKind kind, Event event);
   // Interrupts a running scan, and starts no further one.
-  void stop();
+  void stop() { task_.request_stop(); }
   // Why the last scan was incomplete and what to do, or "". Names no server or path.
   std::string warning() const;
 
@@ -51,8 +51,7 @@ class Scanner {
     Event event;
   };
 
-  void run();
-  // Waits for a tick, or for a report that needs a scan.
+  Deadline run();
   std::vector<Report> take_reports();
   void step(const std::vector<Report>& reports);
   void update_use(bool was_read, int64_t now_ns);
@@ -78,20 +77,16 @@ class Scanner {
   int64_t lease_kept_at_ns_ = 0;
   double tokens_;
   int64_t refilled_at_ns_;
-  int64_t next_scan_ns_ = 0;
+  int64_t next_scan_ns_ = 0;      // report() sets it before it starts the thread
   Stamp scanned_at_;              // of the oldest page that the plan counts as covered
   size_t needed_requests_ = 0;    // by the next scan, judging from the last one
   size_t listing_requests_ = 0;   // the part of those for single directories
   size_t explored_requests_ = 0;  // since the last scan
 
-  std::atomic<bool> stopping_{false};
-  std::atomic<bool> started_{false};
   mutable Mutex mutex_;
-  CondVar wakeup_;
-  bool is_urgent_ RAGFS_GUARDED_BY(mutex_) = false;
   std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);
   std::string warning_ RAGFS_GUARDED_BY(mutex_);
-  Thread thread_;  // last, so that it is joined first
+  PeriodicTask task_{"ragfs-scan", [this] { return run(); }};
 };
 
 }  // namespace ragfs

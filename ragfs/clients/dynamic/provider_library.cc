@@ -11,13 +11,13 @@
 #include <deque>
 #include <functional>
 #include <span>
-#include <system_error>
-#include <thread>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/clients/dynamic/provider_api.h"
 
 namespace ragfs::dynamic {
@@ -119,13 +119,14 @@ Result<const ov::ProviderApi*> load_api(const std::string& file) {
 
 }  // namespace
 
-// The provider's handle and the threads that call it. After close(), the last thread to end closes the handle.
+// The provider's handle and the threads that call it. It owns itself from the first call until the handle is closed.
+// It is therefore leaked if a call hangs forever, and in a child of fork().
 class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
  public:
   Workers(std::string name, const ov::ProviderApi& table) : file(std::move(name)), api(table) {}
 
   // Runs `call(result, error)`, which returns a status, on a worker thread. `call` must own its arguments.
-  // It may hold a raw pointer to this object, because each worker thread holds a shared_ptr to it.
+  // It may hold a raw pointer to this object, which outlives all calls.
   template <typename T>
   Result<T> run(Deadline deadline, std::function<int32_t(Result<T>&, ov::Buffer*)> call) {
     const auto result = std::make_shared<Result<T>>();
@@ -150,8 +151,13 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
     {
       const MutexLock lock(mutex_);
       closing_ = true;
-      if (threads_ == 0) return {};
-      changed_.notify_all();
+      if (self_ != nullptr) {
+        auto started = Thread::start_detached("ragfs-close", [self = self_] { self->close_after_calls(); });
+        if (!started) return failure(ErrorCode::unavailable, started.error().message);
+        self_.reset();
+      } else if (pool_.threads() == 0) {
+        return {};
+      }
     }
     if (wait_interruptibly(closed_, deadline)) return {};
     return failure(ErrorCode::timeout, "did not close in time and was abandoned");
@@ -176,41 +182,29 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
     if (in_child()) return failure(ErrorCode::unavailable, "a child of fork() cannot use it; create a new client");
     const MutexLock lock(mutex_);
     if (closing_) return failure(ErrorCode::unavailable, "is closed");
-    if (queue_.size() >= idle_ && threads_ < kMaxThreads) {
-      try {
-        std::thread([self = shared_from_this()] { self->work(); }).detach();
-        ++threads_;
-      } catch (const std::system_error& error) {
-        if (threads_ == 0) return failure(ErrorCode::unavailable, error.what());
-      }
-    }
+    if (auto woken = pool_.wake(); !woken) return failure(ErrorCode::unavailable, woken.error().message);
+    if (self_ == nullptr) self_ = shared_from_this();
     queue_.push_back(task);
-    changed_.notify_one();
     return {};
   }
 
-  // Returns nullptr when the thread is to end, and then sets `is_last` if no other thread remains.
-  std::shared_ptr<Task> next_task(bool& is_last) {
+  std::shared_ptr<Task> next_task() {
     const MutexLock lock(mutex_);
-    ++idle_;
-    while (queue_.empty() && !closing_) changed_.wait_until(mutex_, Deadline::never());
-    --idle_;
-    if (queue_.empty()) {
-      is_last = --threads_ == 0;
-      return nullptr;
-    }
+    if (queue_.empty()) return nullptr;
     std::shared_ptr<Task> task = std::move(queue_.front());
     queue_.pop_front();
     return task;
   }
 
   void work() {
-    bool is_last = false;
-    while (const std::shared_ptr<Task> task = next_task(is_last)) {
+    while (const std::shared_ptr<Task> task = next_task()) {
       task->work();
       task->done.set();
     }
-    if (!is_last) return;
+  }
+
+  void close_after_calls() {
+    pool_.stop();
     ov::Buffer error{};
     if (handle != nullptr) (void)api.close(handle, &error);  // the handle is gone even after an error
     std::free(error.data);
@@ -220,16 +214,14 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
   const pid_t process_ = ::getpid();
   OneShotEvent closed_;
   Mutex mutex_;
-  CondVar changed_;
   std::deque<std::shared_ptr<Task>> queue_ RAGFS_GUARDED_BY(mutex_);  // one element per waiting caller
-  size_t threads_ RAGFS_GUARDED_BY(mutex_) = 0;
-  size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
+  std::shared_ptr<Workers> self_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool pool_{{.name = "ragfs-provider", .max_threads = kMaxThreads}, [this] { work(); }};
 };
 
 ProviderLibrary::ProviderLibrary(std::shared_ptr<Workers> workers) : workers_(std::move(workers)) {}
 
-// In a child of fork(), the references of the parent's threads keep the Workers from being destroyed.
 ProviderLibrary::~ProviderLibrary() { (void)close(Deadline::in_ms(kDestructorTimeoutMs)); }
 
 Result<std::unique_ptr<ProviderLibrary>> ProviderLibrary::open(const std::string& file, std::string parameters_json) {

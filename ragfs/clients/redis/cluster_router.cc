@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <set>
-#include <system_error>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
@@ -122,15 +121,12 @@ void ClusterRouter::refresh_if_due_locked() {
   if (!stale_ || refreshing_ || closed_) return;
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (refreshed_ns_ != 0 && now_ns - refreshed_ns_ < kRefreshEveryNs && !owners_.empty()) return;
-  if (refresher_.joinable()) refresher_.join();  // does not block: the thread has cleared refreshing_ and is exiting
-  try {
-    refresher_ = std::thread([this] { refresh(); });
+  if (const Result<void> started = refresher_.wake()) {
     refreshing_ = true;
     stale_ = false;
-  } catch (const std::system_error& error) {
+  } else {
     ++failures_;
-    error_ = {ErrorCode::unavailable,
-              fmt::format("cannot start a thread to read the redis slot map: {}", error.what())};
+    error_ = {ErrorCode::unavailable, "redis cluster: " + started.error().message};
   }
 }
 
@@ -201,7 +197,7 @@ void ClusterRouter::publish(SlotOwners owners) {
   }
   destroy_retired_pools();
   MutexLock lock(mutex_);
-  refreshing_ = false;  // must be last, because the next refresh joins this thread while holding the mutex
+  refreshing_ = false;
 }
 
 // Destroying a pool waits for its connection attempt, which can be slow if the node is gone. Retired pools are
@@ -216,7 +212,6 @@ void ClusterRouter::destroy_retired_pools() {
 }
 
 void ClusterRouter::close() {
-  std::thread refresher;
   std::map<std::string, std::shared_ptr<NodePool>> pools;
   {
     MutexLock lock(mutex_);
@@ -225,11 +220,7 @@ void ClusterRouter::close() {
     pools = pools_;
   }
   for (const auto& [address, pool] : pools) pool->close();
-  {
-    MutexLock lock(mutex_);
-    refresher.swap(refresher_);
-  }
-  if (refresher.joinable()) refresher.join();
+  refresher_.stop();
 }
 
 std::unique_ptr<Router> make_router(ClientContext& context) {

@@ -9,9 +9,9 @@
 #include <memory>
 #include <set>
 #include <string>
-#include <thread>
 #include <vector>
 
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/clients/redis/key_slot.h"
 #include "ragfs/clients/redis/router.h"
 
@@ -55,7 +55,6 @@ class ClusterRouter final : public Router {
   std::set<std::string> primaries_ RAGFS_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<NodePool>> pools_ RAGFS_GUARDED_BY(mutex_);
   std::vector<std::shared_ptr<NodePool>> retired_ RAGFS_GUARDED_BY(mutex_);  // pools of nodes without slots
-  std::thread refresher_ RAGFS_GUARDED_BY(mutex_);
   bool refreshing_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stale_ RAGFS_GUARDED_BY(mutex_) = true;  // a refresh is needed
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
@@ -63,6 +62,7 @@ class ClusterRouter final : public Router {
   uint64_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;  // failed refreshes; error_ is the last error
   uint64_t seed_ RAGFS_GUARDED_BY(mutex_) = 0;      // selects the node that read_map() asks first
   Error error_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool refresher_{{.name = "ragfs-cluster", .idle_ms = 0}, [this] { refresh(); }};
 };
 
 // Creates the router for the configured mode. `context` must outlive it.

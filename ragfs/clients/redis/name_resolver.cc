@@ -6,10 +6,9 @@
 #include <atomic>
 #include <cstring>
 #include <memory>
-#include <system_error>
-#include <thread>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/thread.h"
 
 namespace ragfs::redis {
 namespace {
@@ -59,15 +58,14 @@ LookupResult resolve(const std::string& host, uint16_t port, Deadline deadline) 
     return fail(ErrorCode::unavailable, fmt::format("redis host \"{}\": too many pending DNS lookups", host));
   }
   auto lookup = std::make_shared<Lookup>();
-  try {
-    std::thread([lookup, host, port] {
-      lookup->result = look_up(host, port, 0);
-      pending_lookups().fetch_sub(1);
-      lookup->done.set();
-    }).detach();
-  } catch (const std::system_error& error) {
+  const Result<void> started = Thread::start_detached("ragfs-dns", [lookup, host, port] {
+    lookup->result = look_up(host, port, 0);
     pending_lookups().fetch_sub(1);
-    return fail(ErrorCode::unavailable, fmt::format("cannot start a thread to resolve \"{}\": {}", host, error.what()));
+    lookup->done.set();
+  });
+  if (!started) {
+    pending_lookups().fetch_sub(1);
+    return fail(ErrorCode::unavailable, fmt::format("redis host \"{}\": {}", host, started.error().message));
   }
   if (lookup->done.wait_until(deadline)) return lookup->result;
   return fail(ErrorCode::timeout, fmt::format("redis host \"{}\": DNS lookup timed out", host));

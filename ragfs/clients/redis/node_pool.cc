@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <system_error>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
@@ -116,7 +115,6 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
       }
       const bool idle = best->pipeline.load() == 0 && now_ns - best->used_ns.load() > kIdleNs;
       if (!idle || best->pipeline.looks_alive()) return best;
-      context_.stats.add(Event::connections_idle_closed);
       best->pipeline.close({ErrorCode::unavailable, "the server closed the idle connection"});
       continue;
     }
@@ -134,14 +132,11 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
 }
 
 void NodePool::start_opening_locked() {
-  if (opener_.joinable()) opener_.join();  // does not block: the thread has cleared opening_ and is exiting
-  try {
-    opener_ = std::thread([this] { open_one(); });
-    opening_ = true;
-  } catch (const std::system_error& error) {
-    ++failed_openings_;
-    open_error_ = {ErrorCode::unavailable, fmt::format("cannot start a thread to connect to redis: {}", error.what())};
-  }
+  const Result<void> started = opener_.wake();
+  opening_ = started.has_value();
+  if (started) return;
+  ++failed_openings_;
+  open_error_ = {ErrorCode::unavailable, fmt::format("redis {}: {}", name_, started.error().message)};
 }
 
 void NodePool::open_one() {
@@ -207,15 +202,13 @@ void NodePool::drop_connections(const std::string& reason) {
 }
 
 void NodePool::close() {
-  std::thread opener;
   {
     MutexLock lock(mutex_);
     closed_ = true;
     close_connections_locked("the redis provider is closed");
     opened_.notify_all();
-    opener.swap(opener_);
   }
-  if (opener.joinable()) opener.join();
+  opener_.stop();
 }
 
 size_t NodePool::connections() const {

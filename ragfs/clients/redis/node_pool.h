@@ -13,10 +13,10 @@
 #include <functional>
 #include <memory>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/clients/redis/connection.h"
 
 namespace ragfs::redis {
@@ -78,7 +78,7 @@ class NodePool {
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
   uint64_t failed_openings_ RAGFS_GUARDED_BY(mutex_) = 0;  // a waiter that sees this change returns open_error_
   Error open_error_ RAGFS_GUARDED_BY(mutex_);
-  std::thread opener_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool opener_{{.name = "ragfs-connect", .idle_ms = 0}, [this] { open_one(); }};
 };
 
 }  // namespace ragfs::redis

@@ -8,10 +8,9 @@
 #include <array>
 #include <atomic>
 #include <optional>
-#include <system_error>
-#include <thread>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/coordination/watch/watched_tree.h"
 
 namespace ragfs {
@@ -26,10 +25,8 @@ class DirectoryWatcher::Impl {
     wakeup_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
     events_ = OwnedFd(PosixFiles::system(), ::fcntl(wakeup_.get(), F_DUPFD_CLOEXEC, 0));
     start();
-    try {
-      thread_ = std::jthread([this] { run(); });
-    } catch (const std::system_error& error) {
-      give_up(fmt::format("cannot start a thread: {}. Raise the limit on threads, and mount it again.", error.what()));
+    if (auto started = thread_.start("ragfs-watch", [this] { run(); }); !started) {
+      give_up(started.error().message + ", and mount it again.");
     }
   }
 
@@ -223,7 +220,7 @@ class DirectoryWatcher::Impl {
   ChangeSet changes_;                  // not yet accepted by the handler
   std::optional<std::string> state_;
   Deadline retry_at_;
-  std::jthread thread_;  // not a Thread, because a simulation cannot schedule poll()
+  Thread thread_;  // blocks in poll(), so a simulation cannot use a watcher
 };
 
 DirectoryWatcher::DirectoryWatcher(std::string root, WatchHandlers handlers, WatchOptions options)

@@ -3,11 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <system_error>
-#include <thread>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/locks/leases/lock_names.h"
@@ -365,12 +364,8 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
   };
   // On remote storage each renewal waits for two round trips.
   const size_t threads = std::min(all.size() / kFilesPerRenewalThread + 1, kMaxRenewalThreads);
-  std::vector<std::jthread> helpers;
-  try {
-    while (helpers.size() + 1 < threads) helpers.emplace_back(renew_files);
-  } catch (const std::system_error&) {
-    // Continue with the threads that could be started.
-  }
+  ThreadPool helpers({.name = "ragfs-locks", .max_threads = threads - 1}, renew_files);
+  for (size_t i = 1; i < threads; ++i) (void)helpers.wake();  // without helpers, this thread renews all files
   renew_files();
 }
 

@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <system_error>
 #include <utility>
 
+#include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
@@ -16,9 +16,9 @@
 namespace ragfs {
 namespace {
 
-// Bounds of the polling interval for locks that other processes hold.
-constexpr int64_t kMinPollIntervalMs = 50;
-constexpr int64_t kMaxPollIntervalMs = 500;
+// Bounds of the mean polling interval for locks that other processes hold.
+constexpr int64_t kMinPollIntervalMs = 40;
+constexpr int64_t kMaxPollIntervalMs = 400;
 
 std::string_view parent_view(std::string_view path) {
   const size_t slash = path.rfind('/');
@@ -67,43 +67,18 @@ LeaseManager::~LeaseManager() {
 }
 
 Result<void> LeaseManager::start_renewal() {
-  const MutexLock lock(mutex_);
-  if (stopping_ || renewal_.joinable()) return {};
-  try {
-    renewal_ = std::thread([this] { renew_until_stopped(); });
-  } catch (const std::system_error& error) {
-    return fail(ErrorCode::would_block,
-                fmt::format("cannot start the thread that renews path locks: {}", error.what()));
-  }
-  return {};
+  const Result<void> started = renewal_.wake_at(next_renewal());
+  if (started || renewal_.stopping()) return {};
+  return fail(ErrorCode::would_block, "cannot renew path locks: " + started.error().message);
 }
 
-void LeaseManager::stop_renewal() {
-  std::thread renewal;
-  {
-    const MutexLock lock(mutex_);
-    stopping_ = true;
-    stop_.notify_all();
-    renewal.swap(renewal_);
-  }
-  if (renewal.joinable()) renewal.join();
-}
+Deadline LeaseManager::next_renewal() const { return Deadline::in_ms(std::max<int64_t>(expire_ms_ / 3, 1)); }
 
-void LeaseManager::renew_until_stopped() {
-  const int64_t interval_ms = std::max<int64_t>(expire_ms_ / 3, 1);
-  Deadline next = Deadline::in_ms(interval_ms);
-  while (true) {
-    {
-      const MutexLock lock(mutex_);
-      while (!stopping_ && stop_.wait_until(mutex_, next)) {
-      }
-      if (stopping_) return;
-    }
-    next = Deadline::in_ms(interval_ms);  // includes the duration of this round
-    const InterruptScope until_stopped([this] { return stopping_.load(); });
-    store_->renew_all(stopping_);
-    erase_lost_handoffs();
-  }
+Deadline LeaseManager::renew_all() {
+  const Deadline next = next_renewal();  // includes the duration of this round
+  store_->renew_all(renewal_.stopping());
+  erase_lost_handoffs();
+  return next;
 }
 
 void LeaseManager::erase_lost_handoffs() {
@@ -240,7 +215,7 @@ Result<std::optional<LockConflict>> LeaseManager::try_acquire_tokens(std::vector
 
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  int64_t interval_ms = kMinPollIntervalMs;
+  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);
   while (true) {
     uint64_t seen = 0;
     {
@@ -265,13 +240,11 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
     const MutexLock lock(mutex_);
     if (gives_up) return std::unexpected(record_conflict(**blocked, timeout_ms));
     // Jitter separates two processes that made each other back off.
-    const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(interval_ms / 2));
-    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(interval_ms - jitter_ms));
+    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns()));
     ++counts_.waiting;
     while (changes_ == seen && wait_interruptibly(changed_, mutex_, retry)) {
     }
     --counts_.waiting;
-    interval_ms = std::min(interval_ms + interval_ms / 2, kMaxPollIntervalMs);
   }
 }
 

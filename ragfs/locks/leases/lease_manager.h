@@ -31,10 +31,10 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <unordered_map>
 #include <vector>
 
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
@@ -139,7 +139,7 @@ class LeaseManager {
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
   // Called at shutdown, for example by the Python client's close().
-  void stop_renewal();
+  void stop_renewal() { renewal_.stop(); }
   LockReport report();
   // If true, acquiring a lock does I/O and must not run on an event loop.
   bool has_store() const { return store_ != nullptr; }
@@ -185,7 +185,8 @@ class LeaseManager {
   Result<std::optional<LockConflict>> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner);
   // Starts the renewal thread unless it is running or stopped. Errors: would_block.
   Result<void> start_renewal();
-  void renew_until_stopped();
+  Deadline next_renewal() const;
+  Deadline renew_all();
   // Erases the parked leases that another process has adopted.
   void erase_lost_handoffs();
   // The local lease that a handoff refers to; "" if there is none. Errors: as adopt().
@@ -222,9 +223,7 @@ class LeaseManager {
   std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
-  std::atomic<bool> stopping_{false};  // set under mutex_
-  CondVar stop_;
-  std::thread renewal_ RAGFS_GUARDED_BY(mutex_);
+  PeriodicTask renewal_{"ragfs-locks", [this] { return renew_all(); }};
 };
 
 }  // namespace ragfs

@@ -4,7 +4,9 @@
 
 #include <algorithm>
 
+#include "ragfs/base/backoff.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/thread.h"
 
 namespace ragfs::engine {
 namespace {}  // namespace
@@ -58,13 +60,13 @@ class DirectChannel::CallGuard {
 };
 
 DirectChannel::DirectChannel(EngineConfig config) : shared_(std::make_shared<Shared>(std::move(config))) {
-  std::thread([shared = shared_] { open_with_retries(shared); }).detach();
+  Thread("ragfs-engine", [shared = shared_] { open_with_retries(shared); }).detach();
 }
 
 DirectChannel::~DirectChannel() { (void)close(Deadline::in_ms(0)); }
 
 void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
-  int64_t pause_ms = shared->config.first_pause_ms;
+  Backoff backoff(shared->config.first_pause_ms, shared->config.max_pause_ms);
   while (true) {
     auto opened = Plugin::open(shared->config.plugin, shared->config.current_options());
     const MutexLock lock(shared->mutex);
@@ -78,7 +80,7 @@ void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
     }
     const bool done = opened || opened.error().code == ErrorCode::config;
     shared->changed.notify_all();
-    const Deadline until = Deadline::in_ms(pause_ms);
+    const Deadline until = Deadline::in_ns(backoff.next_ns());
     while (!done && !shared->closing && shared->changed.wait_until(shared->mutex, until)) {
     }
     if (done || shared->closing) {
@@ -86,7 +88,6 @@ void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
       shared->changed.notify_all();
       return;
     }
-    pause_ms = std::min(pause_ms * 2, shared->config.max_pause_ms);
   }
 }
 
@@ -176,7 +177,6 @@ void DirectChannel::append_metrics(std::vector<ProviderMetric>& out) const {
   const MutexLock lock(shared_->mutex);
   // There is no host process here. `host_up` has the same name as in HostChannel and means that the plugin is open.
   out.push_back({"host_up", shared_->plugin != nullptr ? 1.0 : 0.0});
-  out.push_back({"opens_total", static_cast<double>(shared_->starts)});
   out.push_back({"open_failures_total", static_cast<double>(shared_->failures)});
   out.push_back({"active_calls", static_cast<double>(shared_->active_calls)});
 }

@@ -6,10 +6,10 @@
 #include <sys/stat.h>
 
 #include <cerrno>
-#include <thread>
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/thread.h"
 #include "ragfs/store/disk/disk_config.h"
 #include "ragfs/store/disk/disk_io.h"
 #include "ragfs/store/disk/disk_prober.h"
@@ -129,7 +129,7 @@ class DiskMonitor::Directory {
 std::shared_ptr<DiskMonitor> DiskMonitor::start(Config config, std::function<void()> changed) {
   auto monitor = std::make_shared<DiskMonitor>(std::move(config));
   monitor->changed_callback_.set(std::move(changed));
-  std::thread([monitor] {
+  Thread("ragfs-disk-test", [monitor] {
     monitor->run();
     monitor->closed_.set();
     monitor->changed_callback_.invoke();

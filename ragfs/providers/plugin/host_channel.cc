@@ -6,7 +6,7 @@
 #include <deque>
 #include <iterator>
 
-#include "ragfs/base/random.h"
+#include "ragfs/base/backoff.h"
 #include "ragfs/providers/plugin/get_batcher.h"
 #include "ragfs/ragfs_engine_v1.h"
 
@@ -35,7 +35,7 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
 
 HostChannel::HostChannel(EngineConfig config, EngineStats& stats, StartOptions start_options)
     : config_(std::move(config)), stats_(stats), start_options_(std::move(start_options)) {
-  supervisor_ = std::thread([this] { supervise(); });
+  supervisor_ = Thread("ragfs-host", [this] { supervise(); });
 }
 
 HostChannel::~HostChannel() {
@@ -184,16 +184,14 @@ void HostChannel::log(std::string_view line) const {
 }
 
 void HostChannel::supervise() {
-  int64_t pause_ms = config_.first_pause_ms;
+  Backoff backoff(config_.first_pause_ms, config_.max_pause_ms);
   while (true) {
     const int64_t began_ns = Clock::system().monotonic_ns();
     const bool started = run_host();
     // Reset the backoff after a host has run for a while.
     const int64_t uptime_ms = (Clock::system().monotonic_ns() - began_ns) / kNsPerMs;
-    if (started && uptime_ms > config_.max_pause_ms) pause_ms = config_.first_pause_ms;
-    const auto jitter = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2 + 1));
-    const Deadline until = Deadline::in_ms(pause_ms / 2 + jitter);
-    pause_ms = std::min(pause_ms * 2, config_.max_pause_ms);
+    if (started && uptime_ms > config_.max_pause_ms) backoff.reset();
+    const Deadline until = Deadline::in_ns(backoff.next_ns());
     const MutexLock lock(mutex_);
     starts_done_ = starts_begun_;
     changed_.notify_all();

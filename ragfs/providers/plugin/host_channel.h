@@ -7,9 +7,9 @@
 
 #include <memory>
 #include <optional>
-#include <thread>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/providers/plugin/channel.h"
 #include "ragfs/providers/plugin/host_session.h"
 
@@ -66,7 +66,7 @@ class HostChannel final : public Channel {
   uint64_t starts_done_ RAGFS_GUARDED_BY(mutex_) = 0;  // whether they succeeded or failed
   bool restart_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::thread supervisor_;
+  Thread supervisor_;
 };
 
 }  // namespace ragfs::engine

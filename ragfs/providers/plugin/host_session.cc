@@ -103,7 +103,8 @@ Result<std::shared_ptr<HostSession>> HostSession::start(const EngineConfig& conf
   if (auto spawned = session->spawn(config); !spawned) return std::unexpected(spawned.error());
   if (auto connected = session->handshake(config, deadline, cancelled); !connected)
     return std::unexpected(connected.error());
-  session->watcher_ = std::thread([raw = session.get()] { raw->watch(); });
+  auto started = session->watcher_.start("ragfs-host-io", [raw = session.get()] { raw->watch(); });
+  if (!started) return fail(ErrorCode::unavailable, started.error().message);
   return session;
 }
 

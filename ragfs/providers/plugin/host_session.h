@@ -17,12 +17,12 @@
 #include <optional>
 #include <span>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/providers/plugin/arena.h"
 #include "ragfs/providers/plugin/channel.h"
 
@@ -124,7 +124,7 @@ class HostSession {
   std::atomic<bool> ended_{false};
   int handover_fd_ = -1;  // an eventfd that hands the reader role to the session's thread
   std::string packet_;    // receive buffer, owned by the thread with the reader role
-  std::thread watcher_;
+  Thread watcher_;
   const std::unique_ptr<GetBatcher> get_batcher_;
 
   // Held while waiting for the process to exit. Only end() takes it.

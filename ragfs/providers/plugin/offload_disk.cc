@@ -61,7 +61,7 @@ Result<void> OffloadDisk::open() {
 void OffloadDisk::start(HostChannel& host) {
   host_ = &host;
   const MutexLock lock(mutex_);
-  thread_ = std::thread([this] {
+  thread_ = Thread("ragfs-offload", [this] {
     for (Task task = wait_for_task(); task != Task::exit; task = wait_for_task()) {
       if (task == Task::unmount) unmount();
       if (task == Task::probe_space) probe_space();
@@ -71,7 +71,7 @@ void OffloadDisk::start(HostChannel& host) {
 
 void OffloadDisk::close(Deadline deadline) {
   std::shared_ptr<DiskMonitor> monitor;
-  std::thread thread;
+  Thread thread;
   {
     const MutexLock lock(mutex_);
     closing_ = true;

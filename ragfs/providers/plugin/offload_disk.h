@@ -26,10 +26,10 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/provider.h"
 #include "ragfs/providers/plugin/disk_monitor.h"
 #include "ragfs/providers/plugin/engine_config.h"
@@ -113,7 +113,7 @@ class OffloadDisk {
   // during that time.
   Deadline queued_until_ RAGFS_GUARDED_BY(mutex_) = Deadline::in_ms(0);
   int full_probes_ RAGFS_GUARDED_BY(mutex_) = 0;  // consecutive space probes that found the store full
-  std::thread thread_ RAGFS_GUARDED_BY(mutex_);
+  Thread thread_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::engine

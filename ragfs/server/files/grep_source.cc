@@ -2,7 +2,6 @@
 
 #include <nlohmann/json.hpp>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/server/routes/reply.h"
 
 namespace ragfs::server {
@@ -80,8 +79,7 @@ GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions o
       stall_ms_(stall_ms),
       slot_(std::move(slot)) {
   context_.cancelled = &abandoned_;
-  RAGFS_PAUSE_POINT("search.before_thread");
-  thread_ = std::thread([this] { run(); });
+  thread_ = Thread("ragfs-grep", [this] { run(); });
 }
 
 GrepSource::~GrepSource() {

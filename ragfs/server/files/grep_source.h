@@ -9,9 +9,9 @@
 #include <atomic>
 #include <memory>
 #include <string>
-#include <thread>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/skipped_paths.h"
 #include "ragfs/server/http/http_message.h"
@@ -72,7 +72,7 @@ class GrepSource final : public BodySource {
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);
   bool done_ RAGFS_GUARDED_BY(mutex_) = false;
   Result<void> outcome_ RAGFS_GUARDED_BY(mutex_);
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace ragfs::server

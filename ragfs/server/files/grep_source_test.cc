@@ -75,9 +75,8 @@ TEST(Search, ReportsExceptionAsError) {
 TEST(Search, ReleasesSlotIfThreadCannotStart) {
   FakeFileSystem fs;
   std::atomic<int> running{0};
-  PausePoints::set_handler("search.before_thread", [] {
-    throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again));
-  });
+  PausePoints::set_handler(
+      "thread.start", [] { throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again)); });
   for (int i = 0; i <= GrepSource::kMaxSearches; ++i) {
     GrepSource::SearchSlot slot = GrepSource::try_acquire_slot(running);
     ASSERT_TRUE(slot) << "after " << i << " failed starts";

@@ -14,7 +14,7 @@ Loop::Loop() : io_(1), guard_(boost::asio::make_work_guard(io_)), timer_(io_) {}
 Loop::~Loop() { stop(); }
 
 void Loop::start() {
-  thread_ = std::thread([this] {
+  thread_ = Thread("ragfs-http", [this] {
     sweep();
     io_.run();
   });

@@ -12,8 +12,9 @@
 #include <cstdint>
 #include <memory>
 #include <set>
-#include <thread>
 #include <vector>
+
+#include "ragfs/base/thread.h"
 
 namespace ragfs::server {
 
@@ -58,7 +59,7 @@ class Loop {
   enum class Closing : uint8_t { none, idle, all };
   std::set<Connection*> connections_;
   Closing closing_ = Closing::none;
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace ragfs::server

@@ -9,10 +9,10 @@ size_t quarters_of(size_t total, size_t quarters) { return std::max<size_t>(1, t
 
 }  // namespace
 
-WorkerPool::WorkerPool(size_t threads, size_t queue_limit) : thread_count_(threads), queue_limit_(queue_limit) {
-  threads_.reserve(threads);
-  for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { run(); });
-}
+WorkerPool::WorkerPool(size_t threads, size_t queue_limit)
+    : thread_count_(threads),
+      queue_limit_(queue_limit),
+      pool_({.name = "ragfs-worker", .max_threads = threads, .kept_threads = 1}, [this] { run(); }) {}
 
 WorkerPool::~WorkerPool() { stop(); }
 
@@ -36,7 +36,7 @@ bool WorkerPool::has_room(JobClass job_class) const {
 }
 
 bool WorkerPool::may_start(JobClass job_class) const {
-  // After stop(), a thread exits when no job may start. The limits are lifted, so that all threads empty the queues.
+  // After stop(), the limits are lifted, so that all threads empty the queues.
   if (stopping_) return true;
   if (job_class.scan && running_scans_ >= quarters_of(thread_count_, 2)) return false;
   if (job_class.caller == 0) return true;
@@ -56,7 +56,8 @@ WorkerPool::Queues::iterator WorkerPool::next_queue() {
 }
 
 bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
-  bool wake = false;
+  // The first thread stays, so an accepted job runs even if no further thread can be started.
+  if (pool_.threads() == 0 && !pool_.wake()) return false;
   {
     const MutexLock lock(mutex_);
     if (stopping_ || (limited && !has_room(job_class))) return false;
@@ -65,9 +66,8 @@ bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
     queue.limited += limited ? 1 : 0;
     limited_ += limited ? 1 : 0;
     ++queued_;
-    wake = idle_ > 0;
   }
-  if (wake) wake_.notify_one();
+  (void)pool_.wake();
   return true;
 }
 
@@ -76,24 +76,18 @@ void WorkerPool::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
   }
-  wake_.notify_all();
-  for (std::thread& thread : threads_) {
-    if (thread.joinable()) thread.join();
-  }
+  for (size_t jobs = std::min(queued(), thread_count_); jobs > 0; --jobs) (void)pool_.wake();
+  pool_.stop();
 }
 
 void WorkerPool::run() {
-  while (true) {
+  for (bool has_run_job = false;; has_run_job = true) {
     Job job;
     Queues::iterator it;  // stays valid while the job runs, because a queue with a running job is not erased
     {
       const MutexLock lock(mutex_);
-      while ((it = next_queue()) == queues_.end()) {
-        if (stopping_) return;
-        ++idle_;
-        wake_.wait_until(mutex_, Deadline::never());
-        --idle_;
-      }
+      it = next_queue();
+      if (it == queues_.end()) return;
       Queue& queue = it->second;
       const size_t limited = queue.jobs.front().limited ? 1 : 0;
       job = std::move(queue.jobs.front().job);
@@ -106,7 +100,7 @@ void WorkerPool::run() {
       running_scans_ += it->first.scan ? 1 : 0;
       // The end of a job wakes no thread, but can unblock two queues: through its caller's limit and the scan limit.
       // This thread serves only one of them, so it wakes another thread.
-      if (idle_ > 0 && queued_ > 0 && next_queue() != queues_.end()) wake_.notify_one();
+      if (has_run_job && busy_ < thread_count_ && queued_ > 0 && next_queue() != queues_.end()) (void)pool_.wake();
     }
     job();
     job = nullptr;  // destroys the captures without the lock, and while the job still counts as running

@@ -1,4 +1,4 @@
-// WorkerPool: a fixed set of threads with a bounded queue, for file system calls that may block.
+// WorkerPool: a fair, bounded queue for file system calls that may block.
 //
 // It keeps those calls off the event loops. A job must never wait for a client.
 //
@@ -16,10 +16,9 @@
 #include <deque>
 #include <functional>
 #include <map>
-#include <thread>
-#include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
 
 namespace ragfs::server {
 
@@ -39,16 +38,17 @@ class WorkerPool {
   WorkerPool(const WorkerPool&) = delete;
   WorkerPool& operator=(const WorkerPool&) = delete;
 
-  // Returns false if the queue is full or the pool has stopped. In that case, `job` is not moved from.
+  // Returns false if the queue is full, the pool has stopped, or its first thread cannot be started. In that case,
+  // `job` is not moved from.
   bool submit(Job&& job, JobClass job_class = {});
-  // Ignores the queue limit, for jobs whose number is bounded elsewhere. Returns false only after stop().
+  // The same without the queue limit, for jobs whose number is bounded elsewhere.
   bool submit_unbounded(Job&& job, JobClass job_class = {});
   // Runs the queued jobs, then joins the threads.
   void stop();
 
   size_t queued() const;
   size_t busy() const;
-  size_t threads() const { return thread_count_; }
+  size_t threads() const { return thread_count_; }  // the limit
 
  private:
   struct QueuedJob {
@@ -74,16 +74,14 @@ class WorkerPool {
   const size_t thread_count_;
   const size_t queue_limit_;
   mutable Mutex mutex_;
-  CondVar wake_;
   Queues queues_ RAGFS_GUARDED_BY(mutex_);  // those with queued or running jobs
   uint64_t next_sequence_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t queued_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t limited_ RAGFS_GUARDED_BY(mutex_) = 0;  // the sum of Queue::limited
   size_t running_scans_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t busy_ RAGFS_GUARDED_BY(mutex_) = 0;
-  size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::vector<std::thread> threads_;
+  ThreadPool pool_;
 };
 
 }  // namespace ragfs::server

@@ -12,12 +12,12 @@
 #include <memory>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 #include "ragfs/store/disk/disk_io.h"
 
@@ -30,17 +30,6 @@ class DataWriter {
 
   // `fd` refers to a new, empty file. `io`, `fd` and `name` must outlive this object.
   DataWriter(DiskIo& io, int fd, const std::string& name) : io_(io), fd_(fd), name_(name) {}
-  ~DataWriter() {
-    if (!thread_.joinable()) return;
-    {
-      const MutexLock lock(mutex_);
-      stopping_ = true;
-      changed_.notify_all();
-    }
-    thread_.join();
-  }
-  DataWriter(const DataWriter&) = delete;
-  DataWriter& operator=(const DataWriter&) = delete;
 
   // All three methods return 0 or a negated errno, possibly of an earlier chunk.
   int append(std::string_view bytes) {
@@ -66,7 +55,7 @@ class DataWriter {
   // Pads the file to a block boundary and waits until everything is written.
   int finish() {
     if (const int result = pad_to(round_up(size_, kBlockBytes)); result < 0) return result;
-    if (!thread_.joinable()) return filled_ == 0 ? 0 : write(*filling_, filled_);
+    if (size_ < kChunkBytes) return filled_ == 0 ? 0 : write(*filling_, filled_);
     if (filled_ > 0) {
       if (const int result = submit(); result < 0) return result;
     }
@@ -93,29 +82,29 @@ class DataWriter {
     free_buffers_.pop_back();
     return chunk;
   }
-  // Queues the current chunk for the background thread, and starts the thread if necessary.
+  // Queues the current chunk for the background thread.
   int submit() {
+    {
+      const MutexLock lock(mutex_);
+      queue_.push_back({std::move(filling_), std::exchange(filled_, 0)});
+    }
+    if (!pool_.wake()) write_chunks();  // there is no thread
     const MutexLock lock(mutex_);
-    queue_.push_back({std::move(filling_), std::exchange(filled_, 0)});
-    changed_.notify_all();
-    if (!thread_.joinable()) thread_ = std::thread([this] { write_chunks(); });
     return result_;
   }
   void write_chunks() {
-    int result = 0;
     while (const Chunk* chunk = next_chunk()) {
-      if (result == 0) result = write(*chunk->buffer, chunk->bytes);
+      if (write_result_ == 0) write_result_ = write(*chunk->buffer, chunk->bytes);
       const MutexLock lock(mutex_);
-      result_ = result;
+      result_ = write_result_;
       free_buffers_.push_back(std::move(queue_.front().buffer));
       queue_.pop_front();
       changed_.notify_all();
     }
   }
-  // Returns nullptr when stopping. The pointer stays valid because deque::push_back() does not move elements.
+  // Returns nullptr if there is none. The pointer stays valid because deque::push_back() does not move elements.
   const Chunk* next_chunk() {
     const MutexLock lock(mutex_);
-    while (queue_.empty() && !stopping_) changed_.wait_until(mutex_, Deadline::never());
     return queue_.empty() ? nullptr : &queue_.front();
   }
   int write(const AlignedBuffer& chunk, size_t bytes) {
@@ -133,13 +122,13 @@ class DataWriter {
   size_t allocated_ = 0;
   uint64_t size_ = 0;
   uint64_t written_ = 0;  // used only by the background thread once it exists
+  int write_result_ = 0;  // likewise
   Mutex mutex_;
   CondVar changed_;
   std::deque<Chunk> queue_ RAGFS_GUARDED_BY(mutex_);  // the front chunk is being written
   std::vector<std::unique_ptr<AlignedBuffer>> free_buffers_ RAGFS_GUARDED_BY(mutex_);
-  bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int result_ RAGFS_GUARDED_BY(mutex_) = 0;
-  std::thread thread_;
+  ThreadPool pool_{{.name = "ragfs-bucket"}, [this] { write_chunks(); }};
 };
 
 }  // namespace ragfs

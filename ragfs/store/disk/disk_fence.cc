@@ -22,7 +22,7 @@ DiskFence::DiskFence(PosixFiles& files, Config config) : files_(files), config_(
     const MutexLock lock(mutex_);
     if (fd >= 0) handle_ = OwnedFd(files_, fd);
   }
-  checker_ = std::thread([this] { run(); });
+  checker_ = Thread("ragfs-fence", [this] { run(); });
 }
 
 DiskFence::~DiskFence() {

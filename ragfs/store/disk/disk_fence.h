@@ -27,10 +27,10 @@
 #include <functional>
 #include <string>
 #include <string_view>
-#include <thread>
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/clock.h"
 #include "ragfs/store/disk/disk_op.h"
 
@@ -130,7 +130,7 @@ class DiskFence {
   FenceReason reason_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
   int64_t next_log_ns_ = 0;  // used only by checker_
-  std::thread checker_;
+  Thread checker_;           // permanent, so that a check never depends on starting a thread
 };
 
 }  // namespace ragfs

@@ -121,7 +121,7 @@ bool DiskRecovery::free_some_space() {
 // --- the background thread ---
 
 void DiskRecovery::start() {
-  thread_ = std::thread([this] { run(); });
+  thread_ = Thread("ragfs-recovery", [this] { run(); });
 }
 
 void DiskRecovery::join() {
@@ -168,7 +168,6 @@ void DiskRecovery::recover_bucket(uint32_t id) {
     if (entry.expires_at_ms != 0 && entry.expires_at_ms <= now_ms) continue;
     if (index_.insert_recovered(to_index_entry(entry, id))) ++recovered;
   }
-  counters_.add(DiskCounter::recovered_buckets);
   counters_.add(DiskCounter::recovered_records, recovered);
 }
 

@@ -15,9 +15,9 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
-#include <thread>
 #include <vector>
 
+#include "ragfs/base/thread.h"
 #include "ragfs/store/disk/bucket_files.h"
 #include "ragfs/store/disk/bucket_set.h"
 #include "ragfs/store/disk/disk_config.h"
@@ -76,7 +76,7 @@ class DiskRecovery {
   // Keeps deleted records out of the index, whether they were deleted in an earlier run or during recovery.
   std::unique_ptr<PendingTombstones::Window> window_;
   std::atomic<int64_t> duration_ns_{0};
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace ragfs

@@ -43,7 +43,7 @@ DiskTier::DiskTier(DiskTierConfig config, DiskTierEvents events, PosixFiles& fil
       status_(fence_),
       io_(files, fence_, watch_, *config_.clock),
       buckets_(io_, counters_, config_.max_open_files, config_.direct_io),
-      prober_(config_, events_.log, io_, fence_, status_, counters_, buckets_) {}
+      prober_(config_, events_.log, io_, fence_, status_, buckets_) {}
 
 Result<void> DiskTier::start() {
   auto directory = OwnedDirectory::open(io_, config_.directory);
@@ -77,7 +77,6 @@ Result<void> DiskTier::start() {
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
                                            *reclaimer_, *first_bucket_id);
   reader_ = std::make_unique<DiskReader>(config_, io_, status_, counters_, *index_, buckets_, prober_, *reclaimer_);
-  reclaimer_->start();
   recovery_->start();
   return {};
 }
@@ -94,7 +93,6 @@ std::optional<DiskHit> DiskTier::read(std::string_view key, uint64_t hash, Deadl
 
 bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
   const DiskIndex::Removed removed = index_->remove(hash, generation);
-  if (removed.was_indexed) counters_.add(DiskCounter::erased);
   // A tombstone is needed only if the key may be on disk:
   // - in_flight: the key is being written, or recovery is running and may not have indexed it yet;
   // - was_indexed: a bucket in service lists it;
@@ -168,7 +166,7 @@ void DiskTier::close(Deadline deadline) {
   const bool was_recovering = status_.recovering();
   reader_->stop();
   recovery_->join();
-  reclaimer_->join();
+  reclaimer_->stop();
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
   // A clean directory keeps its incarnation, which tells the next run that no delete was lost. An interrupted recovery

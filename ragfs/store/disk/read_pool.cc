@@ -4,9 +4,8 @@
 
 namespace ragfs {
 
-ReadPool::ReadPool(size_t threads, size_t max_queued) : max_queued_(max_queued) {
-  for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { work(); });
-}
+ReadPool::ReadPool(size_t threads, size_t max_queued)
+    : max_queued_(max_queued), pool_({.name = "ragfs-disk-read", .max_threads = threads}, [this] { work(); }) {}
 
 ReadPool::~ReadPool() { stop(); }
 
@@ -16,9 +15,8 @@ ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline, co
   {
     const MutexLock lock(mutex_);
     if (stopping_) return Outcome::stopped;
-    if (queue_.size() >= max_queued_) return Outcome::full;
+    if (queue_.size() >= max_queued_ || !pool_.wake()) return Outcome::full;
     queue_.push_back(queued);
-    changed_.notify_one();
   }
   constexpr int64_t kPollMs = 10;
   while (!queued->finished.wait_until(Deadline::earlier(deadline, Deadline::in_ms(kPollMs)))) {
@@ -32,8 +30,7 @@ void ReadPool::work() {
     std::shared_ptr<Job> job;
     {
       const MutexLock lock(mutex_);
-      while (!stopping_ && queue_.empty()) changed_.wait_until(mutex_, Deadline::never());
-      if (stopping_) return;
+      if (queue_.empty()) return;
       job = std::move(queue_.front());
       queue_.pop_front();
     }
@@ -49,15 +46,12 @@ void ReadPool::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
     cancelled.swap(queue_);
-    changed_.notify_all();
   }
   for (const auto& job : cancelled) {
     job->dropped = true;
     job->finished.set();
   }
-  for (std::thread& thread : threads_) {
-    if (thread.joinable()) thread.join();
-  }
+  pool_.stop();
 }
 
 }  // namespace ragfs

@@ -64,9 +64,8 @@ bool Reclaimer::wait_for_space(uint64_t bytes) {
     {
       const MutexLock lock(mutex_);
       const uint64_t before = passes_completed_;
-      pass_requested_ = true;
       requested_bytes_ = std::max(requested_bytes_, bytes);
-      changed_.notify_all();
+      wake();
       while (passes_completed_ == before && !status_.closing_or_fenced()) {
         if (!changed_.wait_until(mutex_, deadline)) break;
       }
@@ -78,53 +77,34 @@ bool Reclaimer::wait_for_space(uint64_t bytes) {
 
 // --- the background thread ---
 
-void Reclaimer::start() {
-  thread_ = std::thread([this] { run(); });
-}
-
-void Reclaimer::join() {
-  if (thread_.joinable()) thread_.join();
-}
-
-void Reclaimer::wake() {
-  const MutexLock lock(mutex_);
-  pass_requested_ = true;
-  changed_.notify_all();
-}
-
 void Reclaimer::on_status_change() {
   const MutexLock lock(mutex_);
   changed_.notify_all();
 }
 
-void Reclaimer::run() {
-  while (true) {
-    uint64_t requested = 0;
-    {
-      const MutexLock lock(mutex_);
-      while (!status_.closing() && !(pass_requested_ && status_.usable())) {
-        changed_.wait_until(mutex_, Deadline::in_ms(kEvictRetryMs));
-      }
-      if (status_.closing()) return;
-      pass_requested_ = false;
-      requested = std::exchange(requested_bytes_, 0);
-    }
-    prober_.probe_if_due();
-    // The margin lets a pass free space even if no writer is waiting, for example after on_quota_exceeded().
-    const uint64_t target = requested + config_.bucket_bytes / 8;
-    bool enough = has_space(target);
-    // The current bucket count bounds the loop, even if writers keep adding buckets.
-    for (size_t left = buckets_.count() + 1; !enough && left > 0 && status_.usable(); --left) {
-      if (!evict_oldest()) break;
-      enough = has_space(target);
-    }
-    while (buckets_.count() > config_.max_buckets && status_.usable() && evict_oldest()) {
-    }
-    if (tombstones_.records() > config_.max_tombstones) compact_log();
+Deadline Reclaimer::run_pass() {
+  if (!status_.usable()) return status_.closing_or_fenced() ? Deadline::never() : Deadline::in_ms(kEvictRetryMs);
+  uint64_t requested = 0;
+  {
     const MutexLock lock(mutex_);
-    ++passes_completed_;
-    changed_.notify_all();
+    requested = std::exchange(requested_bytes_, 0);
   }
+  prober_.probe_if_due();
+  // The margin lets a pass free space even if no writer is waiting, for example after on_quota_exceeded().
+  const uint64_t target = requested + config_.bucket_bytes / 8;
+  bool enough = has_space(target);
+  // The current bucket count bounds the loop, even if writers keep adding buckets.
+  for (size_t left = buckets_.count() + 1; !enough && left > 0 && status_.usable(); --left) {
+    if (!evict_oldest()) break;
+    enough = has_space(target);
+  }
+  while (buckets_.count() > config_.max_buckets && status_.usable() && evict_oldest()) {
+  }
+  if (tombstones_.records() > config_.max_tombstones) compact_log();
+  const MutexLock lock(mutex_);
+  ++passes_completed_;
+  changed_.notify_all();
+  return Deadline::never();
 }
 
 // A tombstone can be dropped if its generation is below that of every record that is, or may soon be, in a bucket.

@@ -9,16 +9,16 @@
 // ticket, the current sequence number of ChangeTracker, before the read. The receiver discards the record if its key
 // has changed since that ticket.
 //
-// Thread-safety: start() and join() are called once; all other methods may be called from any thread.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <span>
 #include <string>
-#include <thread>
 #include <vector>
 
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/store/disk/bucket_files.h"
 #include "ragfs/store/disk/bucket_set.h"
@@ -47,11 +47,10 @@ class Reclaimer {
         tombstones_(tombstones),
         prober_(prober) {}
 
-  void start();
-  // Waits for the thread, which exits once the status is closing.
-  void join();
-  // Requests one pass of the background thread.
-  void wake();
+  // Waits for a running pass, which ends early once the status is closing.
+  void stop() { task_.stop(); }
+  // Requests one pass of the background thread. If that cannot be started, writers find no space until it can.
+  void wake() { (void)task_.wake(); }
   // Must be called after the status has changed, so that waiting threads check it again.
   void on_status_change();
 
@@ -69,7 +68,7 @@ class Reclaimer {
  private:
   enum class Select : uint8_t { hot, all };
 
-  void run();
+  Deadline run_pass();
   bool has_space(uint64_t bytes);
   void compact_log();
   // Deletes the files of buckets that are not in the index (strays; see bucket_files.h). Fences the disk if that fails
@@ -104,10 +103,9 @@ class Reclaimer {
 
   Mutex mutex_;
   CondVar changed_;
-  bool pass_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   uint64_t requested_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // the largest request of a waiting writer
   uint64_t passes_completed_ RAGFS_GUARDED_BY(mutex_) = 0;
-  std::thread thread_;
+  PeriodicTask task_{"ragfs-reclaim", [this] { return run_pass(); }};
 };
 
 }  // namespace ragfs

@@ -41,7 +41,7 @@ Result<TombstoneLog::Loaded> TombstoneLog::load() {
 Result<void> TombstoneLog::start(const std::vector<Tombstone>& kept) {
   // Always write a new file, so that records are never appended after a torn tail.
   if (const int result = rewrite_file(kept); result < 0) return std::unexpected(error_from_errno(-result, kName));
-  thread_ = std::thread([this] { run(); });
+  thread_ = Thread("ragfs-tombstone", [this] { run(); });
   return {};
 }
 

@@ -9,10 +9,10 @@
 #pragma once
 
 #include <atomic>
-#include <thread>
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/error.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"
@@ -76,7 +76,7 @@ class TombstoneLog {
   bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
   std::atomic<uint64_t> records_{0};
   std::atomic<uint64_t> failures_{0};
-  std::thread thread_;
+  Thread thread_;  // permanent, so that a delete never depends on starting a thread
 };
 
 }  // namespace ragfs

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <optional>
-#include <thread>
+#include <system_error>
 #include <utility>
 
 #include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
@@ -12,8 +12,7 @@
 namespace ragfs {
 namespace {
 constexpr int64_t kTakeTimeoutMs = 500;
-constexpr int64_t kMinBackoffMs = 50;
-constexpr int64_t kMaxBackoffMs = 5'000;
+constexpr int64_t kMaxExpiryPeriodMs = 5'000;
 constexpr int64_t kMinOpenTimeoutMs = 5'000;
 
 struct OpenState {
@@ -27,8 +26,8 @@ struct OpenState {
 
 std::string_view offload_counter_name(OffloadCounter counter) {
   static constexpr std::array<std::string_view, kOffloadCounterCount> kNames = {
-      "offload_queued",  "offload_shed",     "offload_changed", "offload_already_present", "offload_too_large",
-      "offload_skipped", "queue_hits",       "offload_written", "offload_write_dropped",   "offload_write_retries",
+      "offload_queued",  "offload_shed",     "offload_changed", "offload_too_large",
+      "offload_skipped", "queue_hits",       "offload_written", "offload_write_dropped",
       "offload_expired", "offload_released", "late_removals"};
   return kNames[static_cast<size_t>(counter)];
 }
@@ -55,10 +54,10 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
     return shard;
   }
   shard->disk_ = std::move(*opened);
-  shard->writer_ = std::thread([shard] {
+  shard->writer_ = Thread("ragfs-offload", [shard] {
     shard->write_loop();
     shard->writer_finished_.set();
-    shard->shared_->wake_control_thread();
+    shard->shared_->wake_control_thread.invoke();
   });
   return shard;
 }
@@ -69,12 +68,16 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
   // The shard owns the tier, so `this` stays valid in the tier's callbacks.
   DiskTierEvents events;
   events.log = shared_->log;
-  events.on_fence = [shared = shared_] { shared->wake_control_thread(); };
+  events.on_fence = [shared = shared_] { shared->wake_control_thread.invoke(); };
   // Reinsertion: when the tier evicts or purges a bucket, the records that it wants to keep return to the queue. The
   // ticket is taken before they are read, so that offer() rejects a record whose key was put or erased since then.
   events.before_reinsert = [this] { return shared_->changes.now(); };
   events.reinsert = [this](DiskRecord record, uint64_t ticket) { offer(std::move(record), ticket); };
-  return DiskTier::open(config_.disk, std::move(events), files, index_);
+  try {
+    return DiskTier::open(config_.disk, std::move(events), files, index_);
+  } catch (const std::system_error& error) {
+    return fail(ErrorCode::io, fmt::format("{}: cannot start a thread: {}", directory(), error.what()));
+  }
 }
 
 // The thread is detached, so that a hung disk cannot block the caller. It keeps the shard alive while it uses it.
@@ -83,7 +86,7 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk(PosixFiles& files) {
 Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                                  Deadline deadline) {
   const auto state = std::make_shared<OpenState>();
-  std::thread([state, self = std::move(self), &files]() mutable {
+  Thread("ragfs-disk-open", [state, self = std::move(self), &files]() mutable {
     auto opened = self->open_disk(files);
     if (!opened) self->released_.set();
     {
@@ -168,7 +171,7 @@ bool DiskShard::should_skip(uint64_t hash, uint64_t bytes) {
   } else if (bytes > disk_->max_record_bytes()) {
     add(OffloadCounter::too_large);
   } else if (disk_->contains(hash)) {
-    add(OffloadCounter::already_present);
+    return true;
   } else if (!queue_.has_space(bytes)) {
     add(OffloadCounter::shed);
   } else {
@@ -187,7 +190,7 @@ OffloadQueue::Offer DiskShard::offer(DiskRecord record, uint64_t ticket) {
     case OffloadQueue::Offer::queued: add(OffloadCounter::queued); break;
     case OffloadQueue::Offer::full: add(OffloadCounter::shed); break;
     case OffloadQueue::Offer::changed: add(OffloadCounter::changed); break;
-    case OffloadQueue::Offer::already_present: add(OffloadCounter::already_present); break;
+    case OffloadQueue::Offer::already_present: break;
   }
   return result;
 }
@@ -219,8 +222,7 @@ void DiskShard::invalidate(uint64_t hash, Deadline deadline) {
 // --- the writer thread ---
 
 void DiskShard::back_off() {
-  backoff_ms_ = std::clamp(2 * backoff_ms_, kMinBackoffMs, kMaxBackoffMs);
-  const Deadline until = Deadline::in_ms(backoff_ms_);
+  const Deadline until = Deadline::in_ns(backoff_.next_ns());
   const MutexLock lock(mutex_);
   while (!closing_ && !draining_.load() && !until.expired()) changed_.wait_until(mutex_, until);
 }
@@ -230,12 +232,11 @@ void DiskShard::write(const std::vector<DiskRecord>& batch) {
   if (written) {
     add(OffloadCounter::written, *written);
     queue_.complete(batch);
-    backoff_ms_ = 0;
+    backoff_.reset();
     return;
   }
   if (disk_->state() == DiskState::suspended) {
     queue_.requeue(batch);
-    add(OffloadCounter::write_retries);
   } else {
     add(OffloadCounter::write_dropped, queue_.complete(batch));
     store_log(shared_->log, fmt::format("action=disk_write_failed dir={} objects={} - {}", directory(), batch.size(),
@@ -323,8 +324,8 @@ void DiskShard::close(Deadline deadline) {
 void DiskShard::expire_tasks() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns < next_expiry_ns_) return;
-  // Check four times per task timeout. kMaxBackoffMs only caps that interval; expiry is independent of back_off().
-  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kMaxBackoffMs) * 1'000'000 / 4;
+  // Check four times per task timeout.
+  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kMaxExpiryPeriodMs) * 1'000'000 / 4;
   const size_t expired = queue_.expire(config_.flush_ms + config_.task_timeout_ms);
   if (expired == 0) return;
   add(OffloadCounter::expired, expired);

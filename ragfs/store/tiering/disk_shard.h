@@ -24,10 +24,12 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/callback_slot.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/provider.h"
 #include "ragfs/store/disk/disk_tier.h"
 #include "ragfs/store/disk/mount_check.h"
@@ -38,15 +40,13 @@ namespace ragfs {
 
 enum class OffloadCounter : uint8_t {
   queued,
-  shed,             // the queue was full
-  changed,          // the key was put or erased during the transfer
-  already_present,  // on disk or in the queue
-  too_large,        // larger than a bucket
-  skipped,          // the disk is draining, fenced, suspended or absent
-  queue_hits,       // reads served from the queue
+  shed,        // the queue was full
+  changed,     // the key was put or erased during the transfer
+  too_large,   // larger than a bucket
+  skipped,     // the disk is draining, fenced, suspended or absent
+  queue_hits,  // reads served from the queue
   written,
   write_dropped,  // dropped after a failed write
-  write_retries,  // batches requeued because the disk was suspended
   expired,        // not written within the task timeout
   released,       // discarded after a fence
   late_removals,  // deletes that returned before their tombstone was written; see DiskTier::erase()
@@ -72,14 +72,7 @@ class DiskShard {
     ChangeTracker changes;
     const StoreLog log;
     MountCheck mounts;
-    Mutex mutex;
-    CondVar wake;  // wakes the control thread
-    bool woken RAGFS_GUARDED_BY(mutex) = false;
-    void wake_control_thread() {
-      const MutexLock lock(mutex);
-      woken = true;
-      wake.notify_all();
-    }
+    CallbackSlot wake_control_thread;
   };
 
   // Gives up at the deadline, or earlier if the disk does not respond. The attempt then continues in the background
@@ -151,9 +144,9 @@ class DiskShard {
   bool found_drained_ = false;  // it was not opened because of its DRAIN file
   bool found_in_use_ = false;
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
-  bool queue_released_ = false;  // used only by the control thread
-  int64_t next_expiry_ns_ = 0;   // used only by the control thread
-  int64_t backoff_ms_ = 0;       // used only by the writer; 0 after a successful write
+  bool queue_released_ = false;                         // used only by the control thread
+  int64_t next_expiry_ns_ = 0;                          // used only by the control thread
+  Backoff backoff_{/*first_ms=*/50, /*max_ms=*/5'000};  // used only by the writer
   Mutex mutex_;
   CondVar changed_;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
@@ -162,7 +155,7 @@ class DiskShard {
   std::atomic<bool> draining_{false};  // written under mutex_; stays set after the drain
   OneShotEvent writer_finished_;
   OneShotEvent released_;
-  std::thread writer_;
+  Thread writer_;
 };
 
 }  // namespace ragfs
