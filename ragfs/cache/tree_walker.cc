@@ -1,7 +1,7 @@
 #include "ragfs/cache/tree_walker.h"
 
-#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -10,7 +10,6 @@
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
-#include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/walk.h"
 
@@ -114,165 +113,148 @@ class PinnedTree {
 
 }  // namespace
 
-// Supplies the listings of one walk. For an object store (the trait recursive_listing: one slow request can list many
-// directories) it fetches sibling directories together. The walk announces them through DirectorySource::upcoming.
-// A listing waits in fetched_ until the walk asks for it.
-class TreeWalker::ListingSource {
+// Reads through the cache. From an object store (the trait recursive_listing), it fetches missing listings together.
+class TreeWalker::CachedSource : public WalkSource {
  public:
-  // `keeps_listings`: keep each listing after returning it. grep() may walk the tree twice: to collect the files to
-  // prefetch, and to search them.
-  ListingSource(TreeWalker& walker, const Context& ctx, bool keeps_listings = false)
-      : walker_(walker), ctx_(ctx), keeps_listings_(keeps_listings) {}
+  CachedSource(TreeWalker& walker, const Context& ctx)
+      : WalkSource(walker.cached_, ctx), walker_(walker), mount_(walker.mount_) {}
 
-  DirectorySource source() {
-    if (!walker_.mount_.backend().traits().recursive_listing)
-      return {[this](PathView dir) { return list_one(dir); }, {}};
-    return {[this](PathView dir) { return list(dir); },
-            [this](std::span<const Path> dirs) { groups_.push_back({{dirs.begin(), dirs.end()}, false}); }};
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    return walker_.reads_.read_dir(ctx(), dir, /*triggers_read_ahead=*/false);
   }
-  // Discards the announced directories, so that those of a finished walk do not affect another walk.
-  void forget_upcoming() { groups_.clear(); }
-  // Discards the listings that a grep no longer needs when it has reached `file`.
-  void forget_before(PathView file) {
-    const auto is_passed = [&](const auto& dir) { return is_searched_before(PathView::from_normal(dir.first), file); };
-    std::erase_if(fetched_, is_passed);
-    std::erase_if(requests_below_, is_passed);
-  }
-  // Call before a walk that needs all listings below `root`, an existing directory. If the listing of `root` is not
-  // cached, lists the subtree recursively, which saves the separate request for `root`.
-  void expect_subtree(PathView root) {
-    constexpr size_t kMaxRequests = 2;  // in a larger tree, the walk fetches the other directories later
-    if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
-      walker_.mount_.track_read(root, ObjectKind::listing);
-      fetched_.emplace(root.text(), *std::move(cached.front()));
-    } else {
-      fetch_below(root, kMaxRequests);
-    }
-  }
-  // Call before a tree or glob that will enter the subdirectories of `root`, which may not exist. If the listing of
-  // `root` is not cached, sends one recursive request instead of listing only `root`. It does so only in the first walk
-  // of `root`, because later walks find most listings below it in the cache.
-  void expect_descent(PathView root) {
-    MountState& mount = walker_.mount_;
-    if (!mount.backend().traits().recursive_listing || ctx_.bypass_cache || !mount.serves(root)) return;
-    const MountPath target(mount, root);
-    const uint64_t key = hash64(target.at.path.text(), ~target.at.backend->absence_seed);
-    if (walker_.hints_.get(key) != 0) return;
-    walker_.hints_.set(key, 1);
-    if (auto cached = walker_.batches_.cached_listings(ctx_, {&root, 1}); cached.front()) {
-      mount.track_read(root, ObjectKind::listing);
-      fetched_.emplace(root.text(), *std::move(cached.front()));
-      return;
-    }
-    const CachedStat info = walker_.reads_.stat_from_cache(ctx_, target);
-    if (!info || (*info && (*info)->is_dir())) fetch_below(root, 1);
+  Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
+    return walker_.read_for_grep(ctx(), file, offset, size);
   }
 
- private:
-  // Sibling directories that the walk will enter.
-  struct Group {
-    std::vector<Path> dirs;
-    bool fetched = false;
-  };
-
-  Result<std::vector<FileInfo>> list_one(PathView dir) {
-    return walker_.reads_.read_dir(ctx_, dir, /*triggers_read_ahead=*/false);
-  }
-
-  // The first visit to a directory of a group fetches the whole group.
-  Result<std::vector<FileInfo>> list(PathView dir) {
-    // The walk is depth-first, so it has finished the groups of other parents.
-    while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) {
-      // A recursive listing also returns directories that the walk does not enter.
-      const PathView finished = groups_.back().dirs.front().view().parent();
-      if (!keeps_listings_ && !dir.is_within(finished)) forget_below(finished);
-      groups_.pop_back();
+  // If the listing of `root` is not cached, a recursive listing replaces the request for it.
+  Result<Listings> prefetch_root(PathView root, WalkReach reach) override {
+    constexpr size_t kGrepRequests = 2;  // in a larger tree, the walk fetches the other directories later
+    const bool is_grep = reach == WalkReach::all_files;
+    Listings listings;
+    if (!fs().traits().recursive_listing) return listings;
+    // Later walks find most listings below `root` in the cache.
+    if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return listings;
+    if (take_cached({&root, 1}, listings).empty()) {
+      mount_.track_read(root, ObjectKind::listing);
+    } else if (is_grep || may_be_directory(root)) {
+      fetch_below(root, is_grep ? kGrepRequests : 1, listings);
     }
-    auto found = fetched_.find(dir.text());
-    if (found == fetched_.end() && !groups_.empty() && !groups_.back().fetched) {
-      groups_.back().fetched = true;
-      fetch(groups_.back());
-      found = fetched_.find(dir.text());
-    }
-    if (found == fetched_.end()) {
-      Result<std::vector<FileInfo>> entries = list_one(dir);
-      if (entries && keeps_listings_) fetched_.emplace(dir.text(), *entries);
-      return entries;
-    }
-    if (keeps_listings_) return found->second;
-    return std::move(fetched_.extract(found).mapped());
+    return listings;
   }
 
   // Takes the cached listings first, then lists the others recursively. That is limited to one request per missing
   // directory, so even if it fails, the total is at most twice the cost of listing them one by one.
-  void fetch(const Group& group) {
-    std::vector<PathView> wanted;
-    for (const Path& dir : group.dirs) {
-      if (!fetched_.contains(dir.text())) wanted.push_back(dir);
+  Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t obtained) override {
+    Listings listings;
+    const std::vector<PathView> missing = take_cached(dirs, listings);
+    // Listing everything below the parent pays off if at least half of the siblings are missing. It also does if
+    // half of them came from the last recursive listing, and that took far fewer requests than are still needed.
+    const size_t siblings = dirs.size() + obtained;
+    const bool pays_off = missing.size() * 2 >= siblings ||
+                          ((missing.size() + obtained) * 2 >= siblings && missing.size() > 2 * last_requests_);
+    if (missing.size() == 1) {
+      fetch_below(missing.front(), 1, listings);  // the one request that it needs may also return its descendants
+    } else if (pays_off) {
+      fetch_below(missing.front().parent(), missing.size(), listings);
     }
-    std::vector<std::optional<std::vector<FileInfo>>> cached = walker_.batches_.cached_listings(ctx_, wanted);
+    return listings;
+  }
+
+  size_t max_siblings() const override { return fs().traits().recursive_listing ? SIZE_MAX : 0; }
+
+  ReadBatching read_batching(const GrepOptions& /*options*/) const override {
+    if (!is_remote(fs().traits()) || fs().traits().ripgrep_semantics) return {};
+    return {.first_files = 48, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
+  }
+
+ protected:
+  TreeWalker& walker_;
+  MountState& mount_;
+
+ private:
+  // True once per root, if the walk uses the cache.
+  bool begins_first_walk(PathView root) {
+    if (ctx().bypass_cache || !mount_.serves(root)) return false;
+    const MountPath target(mount_, root);
+    const uint64_t key = hash64(target.at.path.text(), ~target.at.backend->absence_seed);
+    if (walker_.hints_.get(key) != 0) return false;
+    walker_.hints_.set(key, 1);
+    return true;
+  }
+
+  bool may_be_directory(PathView path) {
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), MountPath(mount_, path));
+    return !info || (*info && (*info)->is_dir());
+  }
+
+  // Adds the cached listings of `dirs` to `listings`, and returns the other directories.
+  std::vector<PathView> take_cached(std::span<const PathView> dirs, Listings& listings) {
+    std::vector<std::optional<std::vector<FileInfo>>> cached = walker_.batches_.cached_listings(ctx(), dirs);
     std::vector<PathView> missing;
-    for (size_t i = 0; i < wanted.size(); ++i) {
+    for (size_t i = 0; i < dirs.size(); ++i) {
       if (cached[i]) {
-        fetched_.emplace(wanted[i].text(), *std::move(cached[i]));
+        listings.push_back({Path(dirs[i]), *std::move(cached[i])});
       } else {
-        missing.push_back(wanted[i]);
+        missing.push_back(dirs[i]);
       }
     }
-    // The one request that the directory needs anyway may also return its descendants.
-    if (missing.size() == 1) fetch_below(missing.front(), 1);
-    // Listing everything below the parent pays off only if at least half of the group is missing.
-    if (missing.size() > 1 && missing.size() * 2 >= group.dirs.size()) {
-      fetch_below(missing.front().parent(), missing.size());
+    return missing;
+  }
+
+  // Lists the subtree of `dir` recursively into `listings` and the cache. Ignores errors: list() reports them.
+  void fetch_below(PathView dir, size_t max_requests, Listings& listings) {
+    if (dir == last_dir_.view() && max_requests <= last_requests_) return;  // it would return the same directories
+    last_dir_ = Path(dir);
+    last_requests_ = max_requests;
+    std::set<std::string> hits;
+    for (const DirectoryListing& hit : listings) hits.insert(hit.path.text());
+    for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx(), mount_, dir, max_requests)) {
+      if (hits.contains(listing.path.text())) continue;
+      if (!ctx().bypass_cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
+      listings.push_back(std::move(listing));
     }
   }
 
-  void forget_below(PathView dir) {
-    const std::string text(dir.text());
-    fetched_.erase(fetched_.lower_bound(text + '/'), fetched_.lower_bound(text + '0'));  // '0' follows '/'
-  }
-
-  // Lists the subtree of `dir` recursively into fetched_ and the cache. Ignores errors: list_one() reports them.
-  void fetch_below(PathView dir, size_t max_requests) {
-    if (keeps_listings_) {
-      size_t& earlier_requests = requests_below_[std::string(dir.text())];
-      if (max_requests <= earlier_requests) return;  // it would return the same directories again
-      earlier_requests = max_requests;
-    }
-    for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx_, walker_.mount_, dir, max_requests)) {
-      const bool is_new = fetched_.try_emplace(listing.path.text(), std::move(listing.entries)).second;
-      if (is_new && !ctx_.bypass_cache && walker_.mount_.serves(listing.path))
-        walker_.mount_.counters().add(CacheCounter::directory_miss);
-    }
-  }
-
-  TreeWalker& walker_;
-  const Context& ctx_;
-  const bool keeps_listings_;
-  std::vector<Group> groups_;  // one per level above the current directory
-  std::map<std::string, std::vector<FileInfo>, std::less<>> fetched_;
-  std::map<std::string, size_t> requests_below_;  // the largest `max_requests` of fetch_below(), by directory
+  Path last_dir_;  // the arguments of the last recursive listing
+  size_t last_requests_ = 0;
 };
 
-TreeWalker::TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
-                       PathHints& hints, const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead)
-    : mount_(mount),
+// Uses the files that are already in memory, but adds none to the cache.
+class TreeWalker::NoFillSource final : public CachedSource {
+ public:
+  using CachedSource::CachedSource;
+
+  Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
+    std::optional<Bytes> payload;
+    const MountPath target(mount_, file);
+    if (mount_.serves(file)) payload = walker_.reads_.try_payload(target);
+    if (!payload) {
+      mount_.counters().add(CacheCounter::bypass);
+      return mount_.backend().read(ctx(), file, offset, size);
+    }
+    walker_.reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
+    return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
+  }
+};
+
+TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches,
+                       FillCoordinator& fills, PathHints& hints, const CachedMountConfig& config, bool has_memory_tier,
+                       ReadAhead* read_ahead)
+    : cached_(cached),
+      mount_(mount),
       reads_(reads),
       batches_(batches),
       fills_(fills),
       hints_(hints),
-      cached_walks_(config.cached_walks),
       cached_grep_(config.cached_grep),
       has_memory_tier_(has_memory_tier),
       read_ahead_(read_ahead) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  if (!cached_walks_) return mount_.backend().tree(ctx, path, options);
-  ListingSource listings(*this, ctx);
-  if (options.level_limit.value_or(UINT64_MAX) > 1 && options.node_limit != uint64_t{0}) listings.expect_descent(path);
+  CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
-  if (wanted == 0) return walk_tree(ctx, path, options, listings.source());
+  if (wanted == 0) return walk_tree(source, path, options);
   std::vector<Path> directories;
   const auto note = [&](const TreeEntry& entry) {
     if (entry.info.is_dir() && directories.size() < wanted) directories.emplace_back(PathView::from_normal(entry.path));
@@ -284,7 +266,7 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
       return options.on_entry(std::move(entry));
     };
   }
-  Result<std::vector<TreeEntry>> entries = walk_tree(ctx, path, noting, listings.source());
+  Result<std::vector<TreeEntry>> entries = walk_tree(source, path, noting);
   if (!entries) return entries;
   for (const TreeEntry& entry : *entries) note(entry);
   read_ahead_->on_tree(std::move(directories));
@@ -292,12 +274,13 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
 }
 
 Result<void> TreeWalker::walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit) {
-  return ragfs::walk(ctx, root, rules, ListingSource(*this, ctx).source(), visit);
+  CachedSource source(*this, ctx);
+  return ragfs::walk(source, root, rules, visit);
 }
 
 bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
   const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
-  if (!cached_walks_ || ctx.bypass_cache || is_empty) return false;
+  if (ctx.bypass_cache || is_empty) return false;
   PinnedTree tree(mount_, reads_, options);
   if (!tree.pin(path)) return false;
   tree.count_hits();
@@ -320,86 +303,32 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
 
 Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string_view pattern,
                                   const GlobOptions& options) {
-  // Without the cache the backend's glob is faster, because it needs only names.
-  if (!cached_walks_ || !mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
-  ListingSource listings(*this, ctx);
-  if (pattern.starts_with("**/") && options.level_limit.value_or(UINT64_MAX) > 1) listings.expect_descent(path);
-  return walk_glob(ctx, path, pattern, options, listings.source());
+  // Listings that will not be cached need only names, which is faster.
+  if (!mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
+  CachedSource source(*this, ctx);
+  return walk_glob(source, path, pattern, options);
 }
 
-Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView path, const GrepOptions& options,
-                              const GrepSink& sink) {
+Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
-  // A database's own search reads many files per statement, so it is faster if the cache cannot be used.
-  const bool prefers_backend = is_database(traits) && (ctx.bypass_cache || !mount_.serves(path));
-  if (!cached_grep_ || prefers_backend) return grep_without_filling(ctx, path, options, sink);
-  ListingSource listings(*this, ctx, /*keeps_listings=*/true);
-  // For a remote backend, a second walk runs ahead of the search and finds the next files, to read them in batches.
-  // It plans a limited number of files at a time, and runs again when the search has passed `last_planned`.
-  const bool reads_in_batches = is_remote(traits) && !traits.ripgrep_semantics;
-  std::optional<GrepPrefetcher> batched;
-  std::optional<Path> last_planned;
-  GrepSource source;
-  source.directories = listings.source();
-  source.stat = [&](PathView file) {
-    Result<FileInfo> info = reads_.stat(ctx, file);
-    const bool descends = options.recursive && options.level_limit.value_or(UINT64_MAX) > 1;
-    if (traits.recursive_listing && descends && info && info->is_dir()) listings.expect_subtree(file);
-    return info;
-  };
-  source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) {
-    return read_for_grep(ctx, file, offset, size);
-  };
-  source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    // If `file` is `path`, the search covers a single file and there is nothing to prefetch.
-    if (reads_in_batches && file != path && (!last_planned || is_searched_before(*last_planned, file))) {
-      batched.reset();
-      listings.forget_upcoming();
-      listings.forget_before(file);
-      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, source, file);
-      if (!files) return std::unexpected(std::move(files.error()));
-      listings.forget_upcoming();
-      last_planned = files->empty() ? Path(file) : files->back().path;
-      batched.emplace(cached, ctx, *std::move(files), mount_.policy().config().max_file_size_bytes);
-    }
-    if (batched) {
-      if (std::optional<Result<Bytes>> part = batched->read(file, offset, size)) return *std::move(part);
-    }
-    return read_for_grep(ctx, file, offset, size);
-  };
-  const GrepStyle style = traits.ripgrep_semantics ? GrepStyle::local() : GrepStyle::everything();
-  return walk_grep(ctx, path, options, style, source, sink);
-}
-
-// For a local backend (the trait ripgrep_semantics), this function walks the tree itself. That costs as much as the
-// backend's own walk and avoids reading the files that are in memory. Other backends run their own grep().
-Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
-                                              const GrepSink& sink) {
-  FileSystem& backend = mount_.backend();
-  const bool saves_reads = cached_walks_ && backend.traits().ripgrep_semantics && has_memory_tier_ && !ctx.bypass_cache;
-  if (!saves_reads || !mount_.enabled()) return backend.grep(ctx, path, options, sink);
-  ListingSource listings(*this, ctx);
-  GrepSource source;
-  source.directories = listings.source();
-  source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
-  source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    std::optional<Bytes> payload;
-    const MountPath target(mount_, file);
-    if (mount_.serves(file)) payload = reads_.try_payload(target);
-    if (!payload) {
-      mount_.counters().add(CacheCounter::bypass);
-      return backend.read(ctx, file, offset, size);
-    }
-    reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
-    return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
-  };
-  return walk_grep(ctx, path, options, GrepStyle::local(), source, sink);
+  // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
+  const bool prefers_backend = traits.database && (ctx.bypass_cache || !mount_.serves(path));
+  if ((cached_grep_ || options.decoder != nullptr) && !prefers_backend) {
+    CachedSource source(*this, ctx);
+    return walk_grep(source, path, options, sink);
+  }
+  // A local directory (the trait ripgrep_semantics) has no batches, so each hit saves a read.
+  if (traits.ripgrep_semantics && has_memory_tier_ && !ctx.bypass_cache && mount_.enabled()) {
+    NoFillSource source(*this, ctx);
+    return walk_grep(source, path, options, sink);
+  }
+  return mount_.backend().grep(ctx, path, options, sink);
 }
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   const MountPath target(mount_, path);
   // The size usually comes from the cached listing that led to this file.
-  const CachedStat info = offset == 0 ? reads_.stat_from_cache(ctx, target) : std::nullopt;
+  const CachedStat info = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : std::nullopt;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
   if (!is_small_file) return reads_.read(ctx, path, offset, size);

@@ -16,11 +16,11 @@ bool is_task_directory(PathView path) {
 Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files) {
   const Context ctx;
   StorageSample sample;
-  const DirectorySource listings{[&](PathView dir) { return storage.read_dir(ctx, dir); }, {}};
+  WalkSource source(storage, ctx);
   // This user need not be able to read everything. For example, lost+found belongs to root.
   WalkRules rules{.on_unreadable = [](PathView) {}};
   rules.enter = [](const WalkItem& item) { return !is_task_directory(item.path); };
-  const Result<void> walked = walk(ctx, PathView(), rules, listings, [&](const WalkItem& item) -> Result<bool> {
+  const Result<void> walked = walk(source, PathView(), rules, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind != FileKind::file || item.info->size == 0) return true;
     const Result<Bytes> prefix = storage.read(ctx, item.path, 0, kSealedOverheadBytes);
     if (!prefix && (prefix.error().code == ErrorCode::permission_denied || is_absence(prefix.error().code)))

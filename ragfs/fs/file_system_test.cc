@@ -68,13 +68,10 @@ class KnownTree : public ::testing::Test {
     return result ? lines : std::vector<std::string>{result.error().text()};
   }
   std::vector<std::string> local_grep(GrepOptions options, std::string_view path = "/g") {
-    std::vector<std::string> lines;
-    const GrepSource source{
-        {[&](PathView dir) { return fs_.read_dir(ctx_, dir); }, {}},
-        [&](PathView file) { return fs_.stat(ctx_, file); },
-        [&](PathView file, uint64_t offset, uint64_t size) { return fs_.read(ctx_, file, offset, size); }};
-    const Result<void> result = walk_grep(ctx_, P(path), options, GrepStyle::local(), source, collect(lines));
-    return result ? lines : std::vector<std::string>{result.error().text()};
+    fs_.mutable_traits().ripgrep_semantics = true;
+    std::vector<std::string> lines = grep(std::move(options), path);
+    fs_.mutable_traits().ripgrep_semantics = false;
+    return lines;
   }
   static GrepSink collect(std::vector<std::string>& lines) {
     return [&lines](GrepMatch&& match) {
@@ -146,22 +143,28 @@ TEST_F(KnownTree, AWalkEndsAtTheDeadline) {
 }
 
 TEST_F(KnownTree, UpcomingDirectoriesAreAnnouncedInOrder) {
-  std::vector<std::string> events;
-  const DirectorySource source{[&](PathView dir) {
-                                 events.push_back("list " + std::string(dir.text()));
-                                 return fs_.read_dir(ctx_, dir);
-                               },
-                               [&](std::span<const Path> paths) {
-                                 for (const Path& path : paths) events.push_back("soon " + path.text());
-                               }};
-  ASSERT_TRUE(walk_tree(ctx_, P("/g"), {}, source));
+  struct RecordingSource : WalkSource {
+    using WalkSource::WalkSource;
+    Result<std::vector<FileInfo>> list(PathView dir) override {
+      events.push_back("list " + std::string(dir.text()));
+      return WalkSource::list(dir);
+    }
+    Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t /*obtained*/) override {
+      for (const PathView dir : dirs) events.push_back("soon " + std::string(dir.text()));
+      return Listings();
+    }
+    size_t max_siblings() const override { return SIZE_MAX; }
+    std::vector<std::string> events;
+  } source(fs_, ctx_);
+  std::vector<std::string>& events = source.events;
+  ASSERT_TRUE(walk_tree(source, P("/g"), {}));
   EXPECT_THAT(events, ElementsAre("list /g", "soon /g/.hdir", "soon /g/sub", "list /g/.hdir", "list /g/sub",
                                   "soon /g/sub/deep", "list /g/sub/deep"));
   events.clear();
-  ASSERT_TRUE(walk_tree(ctx_, P("/g"), {.level_limit = 1}, source));
+  ASSERT_TRUE(walk_tree(source, P("/g"), {.level_limit = 1}));
   EXPECT_THAT(events, ElementsAre("list /g"));
   events.clear();
-  ASSERT_TRUE(walk_glob(ctx_, P("/g"), "sub/*.md", {}, source));
+  ASSERT_TRUE(walk_glob(source, P("/g"), "sub/*.md", {}));
   EXPECT_THAT(events, ElementsAre("list /g", "soon /g/sub", "list /g/sub"));
 }
 
@@ -344,15 +347,11 @@ TEST(Grep, IgnoreFilesFollowGit) {
   fs.put("/r/d/.gitignore", "!back.tmp\r\n");
   fs.put("/r/.ignore", "later.txt\n");
   std::vector<std::string> files;
-  const GrepSource source{
-      {[&](PathView dir) { return fs.read_dir({}, dir); }, {}},
-      [&](PathView file) { return fs.stat({}, file); },
-      [&](PathView file, uint64_t offset, uint64_t size) { return fs.read({}, file, offset, size); }};
-  ASSERT_TRUE(walk_grep({}, P("/r"), {.pattern = "needle", .recursive = true}, GrepStyle::local(), source,
-                        [&](GrepMatch&& match) {
-                          files.push_back(match.file);
-                          return true;
-                        }));
+  fs.mutable_traits().ripgrep_semantics = true;
+  ASSERT_TRUE(fs.grep({}, P("/r"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&& match) {
+    files.push_back(match.file);
+    return true;
+  }));
   EXPECT_THAT(files, ElementsAre("d/back.tmp", "d/build", "d/e/top", "keep.log"));
 }
 
@@ -360,15 +359,11 @@ TEST(Grep, SkipsAForbiddenFileButFailsIfTheCredentialsAreRejected) {
   FakeFileSystem fs;
   fs.put("/f", "needle\n");
   Error denial{ErrorCode::permission_denied, "denied", EACCES};
-  const GrepSource source{{[&](PathView dir) { return fs.read_dir({}, dir); }, {}},
-                          [&](PathView file) { return fs.stat({}, file); },
-                          [&](PathView, uint64_t, uint64_t) -> Result<Bytes> { return std::unexpected(denial); }};
+  fs.set_hook([&](std::string_view, PathView path) { return path.is_root() ? std::nullopt : std::optional(denial); });
   std::vector<std::string> skipped;
   GrepOptions options{.pattern = "needle"};
   options.on_unreadable = [&](PathView path) { skipped.emplace_back(path.text()); };
-  const auto grep = [&] {
-    return walk_grep({}, PathView(), options, GrepStyle::everything(), source, [](GrepMatch&&) { return true; });
-  };
+  const auto grep = [&] { return fs.grep({}, PathView(), options, [](GrepMatch&&) { return true; }); };
   EXPECT_TRUE(grep().has_value());
   denial.sys_errno = 0;
   EXPECT_FALSE(grep().has_value());
@@ -381,12 +376,9 @@ TEST(Grep, SkipsBinaryFilesAndStopsAtALaterNul) {
   late += std::string_view("nee\0dle\nneedle\n", 15);
   fs.put("/late", late);
   fs.put("/early", std::string_view("needle\n\0", 8));
-  const GrepSource source{
-      {[&](PathView dir) { return fs.read_dir({}, dir); }, {}},
-      [&](PathView file) { return fs.stat({}, file); },
-      [&](PathView file, uint64_t offset, uint64_t size) { return fs.read({}, file, offset, size); }};
+  fs.mutable_traits().ripgrep_semantics = true;
   std::vector<std::string> found;
-  ASSERT_TRUE(walk_grep({}, PathView(), {.pattern = "nee"}, GrepStyle::local(), source, [&](GrepMatch&& match) {
+  ASSERT_TRUE(fs.grep({}, PathView(), {.pattern = "nee"}, [&](GrepMatch&& match) {
     found.push_back(match.file + std::to_string(match.line));
     return true;
   }));
@@ -484,28 +476,54 @@ TEST(FileSystemDefaults, OptionalMethodsHaveSafeDefaults) {
   EXPECT_EQ(fs.read_internal_dir({}, PathView())->size(), 1U);
 }
 
-TEST(FilesToSearch, PartsAreBoundedAndContinueEachOther) {
-  GrepSource source;
-  // By whole paths, "/a-b" would come before "/a/a".
-  source.directories.list = [](PathView dir) -> Result<std::vector<FileInfo>> {
-    std::vector<FileInfo> entries;
-    for (const char* name : {"a", "a-b", "\xc3\xa9"}) {
-      if (std::ranges::count(dir.text(), '/') < 2) entries.push_back({.name = name, .kind = FileKind::directory});
+// An object store without recursive listings. It has ten directories of 100 matching files each.
+class BatchedGrep : public ::testing::Test, public FakeFileSystem {
+ protected:
+  BatchedGrep() {
+    mutable_traits().recursive_listing = true;
+    // By whole paths, "a-b" would come before "a/a".
+    for (const char* dir : {"a", "a/a", "a-b", "b", "c", "d", "e", "f", "g", "\xc3\xa9"}) {
+      for (int i = 100; i < 200; ++i) put("/" + files_.emplace_back(dir + ("/" + std::to_string(i))), "x");
     }
-    for (int i = 0; i < 2'000; ++i) entries.push_back({.name = std::string(250, 'f') + std::to_string(i)});
-    return entries;
-  };
-  GrepOptions options;
-  options.recursive = true;
-  const std::vector<SearchedFile> all = files_to_search({}, PathView(), options, source).value();
-  ASSERT_EQ(all.size(), 13U * 2'000);
-  for (size_t next = 0; next < all.size();) {
-    const auto part = files_to_search({}, PathView(), options, source, all[next].path.view()).value();
-    ASSERT_FALSE(part.empty());
-    EXPECT_LT(part.size(), all.size() / 3);
-    for (const SearchedFile& file : part) ASSERT_EQ(file.path.text(), all.at(next++).path.text());
-    EXPECT_TRUE(next == all.size() || is_searched_before(part.back().path, all[next].path));
   }
+  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
+    batches_.push_back(paths.size());
+    return FileSystem::read_many(ctx, paths);
+  }
+  Result<void> search() {
+    found_.clear();
+    return grep({}, PathView(), options_, [&](GrepMatch&& match) { return !found_.emplace_back(match.file).empty(); });
+  }
+
+  GrepOptions options_{.pattern = "x", .recursive = true};
+  std::vector<std::string> files_;
+  std::vector<std::string> found_;
+  std::vector<size_t> batches_;
+};
+
+TEST_F(BatchedGrep, BatchesAreBoundedAndContinueEachOther) {
+  put("/empty", "");
+  put("/large", std::string(5 << 20, 'y'));
+  ASSERT_TRUE(search());
+  EXPECT_EQ(found_, files_);
+  EXPECT_THAT(batches_, ElementsAre(32U, 64U, 128U, 256U, 256U, 255U, 9U));
+}
+
+TEST_F(BatchedGrep, AFailedListingCountsOnlyAfterTheFilesBeforeIt) {
+  set_hook([](std::string_view, PathView path) -> std::optional<Error> {
+    if (path.text() != "/a/a") return std::nullopt;
+    return Error{ErrorCode::permission_denied, "denied", EACCES};
+  });
+  EXPECT_FALSE(search());
+  EXPECT_EQ(found_.size(), 100U);
+  options_.node_limit = 100;
+  EXPECT_TRUE(search());
+  options_.on_unreadable = [&](PathView dir) { found_.emplace_back(dir.text()); };
+  EXPECT_TRUE(search());
+  EXPECT_EQ(found_.size(), 100U);
+  options_.node_limit = 101;
+  EXPECT_TRUE(search());
+  EXPECT_EQ(found_.at(100), "/a/a");
 }
 
 }  // namespace

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
-#include <algorithm>
 #include <array>
 #include <limits>
 
@@ -33,10 +32,9 @@ std::unexpected<Error> invalid_glob_request(std::string message) {
   return fail(ErrorCode::invalid_operation, std::move(message));
 }
 
-// The order of WalkOrder::by_name: bytewise, except that '/' is the smallest byte.
-bool is_walked_before(std::string_view a, std::string_view b) {
-  const auto rank = [](char c) { return c == '/' ? -1 : int{static_cast<unsigned char>(c)}; };
-  return std::ranges::lexicographical_compare(a, b, {}, rank, rank);
+WalkReach reach_of(std::string_view pattern) {
+  if (pattern.starts_with("**/")) return WalkReach::all_listings;
+  return pattern.contains('/') || pattern.contains("**") ? WalkReach::some_listings : WalkReach::unknown;
 }
 
 }  // namespace
@@ -55,8 +53,7 @@ Result<std::string> parse_glob_token(const GlobScope& scope, std::string_view to
   return last_rel_path;
 }
 
-Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view pattern, const GlobOptions& options,
-                           const DirectorySource& source) {
+Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view pattern, const GlobOptions& options) {
   const Result<GlobPattern> compiled = GlobPattern::parse(pattern);
   if (!compiled) return std::unexpected(compiled.error());
   if (options.page_size == 0) return invalid_glob_request("page_size must be positive");
@@ -70,11 +67,12 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   WalkRules rules;
   rules.order = WalkOrder::by_name;
   rules.level_limit = options.level_limit;
+  rules.reach = reach_of(pattern);
   rules.on_unreadable = options.on_unreadable;
   rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
   GlobPage page;
   uint64_t count = 0;
-  const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
+  const Result<void> walked = walk(source, root, rules, [&](const WalkItem& item) -> Result<bool> {
     // As in tree(), `show_hidden` applies only to files. Hidden directories are always searched and can match.
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
     if (!compiled->match(item.rel_path).matches) return true;

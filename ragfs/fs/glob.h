@@ -1,4 +1,4 @@
-// Paginated glob on top of a DirectorySource. See glob_pattern.h for the pattern syntax.
+// Paginated glob on top of a WalkSource. See glob_pattern.h for the pattern syntax.
 //
 // Entries are ordered by the components of rel_path. A continuation token is "<SHA-256 of the query>:<rel_path of the
 // page's last entry>", both in hex. Tokens therefore stay valid across restarts, and an entry that exists during all
@@ -18,8 +18,7 @@ namespace ragfs {
 // Implements FileSystem::glob(). Does not list directories that cannot contain a match.
 // Errors: invalid_operation (`empty glob pattern`, `invalid glob pattern: ...`, `page_size must be positive`),
 // those of parse_glob_token(), and those of walk().
-Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view pattern, const GlobOptions& options,
-                           const DirectorySource& source);
+Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view pattern, const GlobOptions& options);
 
 // The query that a continuation token belongs to.
 struct GlobScope {

@@ -1,11 +1,14 @@
 #include "ragfs/fs/grep.h"
 
 #include <algorithm>
+#include <array>
+#include <cerrno>
 #include <limits>
 #include <map>
 #include <string>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/fs/ignore_rules.h"
 #include "ragfs/fs/line_search.h"
@@ -15,7 +18,9 @@ namespace ragfs {
 namespace {
 
 constexpr uint64_t kChunkBytes = uint64_t{4} << 20;
-constexpr uint64_t kMaxIgnoreBytes = uint64_t{4} << 20;  // total of the ignore files that apply to one directory
+constexpr uint64_t kMaxGrepBatchBytes = uint64_t{16} << 20;
+// Relative to the directory that they apply to, in order of precedence.
+constexpr std::array<std::string_view, 3> kIgnoreFiles = {"/.ignore", "/.gitignore", "/.git/info/exclude"};
 // A path is matched against every ignore rule, so each of its bytes earns as much search budget as this many bytes of
 // file content.
 constexpr uint64_t kPathByteWeight = 256;
@@ -31,43 +36,52 @@ bool is_summary(const FileInfo& info) {
   return !info.is_dir() && (info.name == ".abstract.md" || info.name == ".overview.md");
 }
 
-GrepStyle effective_style(const GrepOptions& options, const GrepStyle& backend_style) {
-  if (!options.filter) return backend_style;
-  return {.skip_hidden = !options.filter->hidden,
-          .skip_binary = true,
-          .ignore_files = !options.filter->no_ignore,
-          .decode_bom = true,
-          .skip_unreadable = backend_style.skip_unreadable,
-          .keep_summaries = true};
+struct GrepStyle {
+  bool skip_hidden = false;      // files and directories whose name starts with '.', below the root
+  bool text_only = false;        // skip binary files and decode byte order marks; see LineSearchOptions
+  bool ignore_files = false;     // apply those at and below the root
+  bool skip_unreadable = false;  // even without GrepOptions::on_unreadable
+  // Summaries count as hidden, Git's exclude files apply too, and ignore rules match bytes instead of characters.
+  bool as_upstream = false;
+};
+
+GrepStyle style_of(const GrepOptions& options, const FileSystemTraits& traits) {
+  const bool ripgrep = traits.ripgrep_semantics && options.decoder == nullptr;
+  return {.skip_hidden = options.filter ? !options.filter->hidden : ripgrep,
+          .text_only = options.filter || ripgrep,
+          .ignore_files = options.filter ? !options.filter->no_ignore : ripgrep,
+          .skip_unreadable = ripgrep,
+          .as_upstream = !options.filter};
+}
+
+Result<Bytes> decode_stored(const GrepOptions& options, PathView path, Result<Bytes> stored) {
+  if (!stored || options.decoder == nullptr) return stored;
+  return options.decoder->decode(path, *stored);
 }
 
 // Walks a directory and selects the files to search.
 class FileSelector {
  public:
-  FileSelector(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style,
-               const GrepSource& source, SearchBudget& budget)
-      : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), budget_(budget) {
+  FileSelector(WalkSource& source, PathView root, const GrepOptions& options, const GrepStyle& style,
+               SearchBudget& budget)
+      : root_(root), options_(options), style_(style), source_(source), budget_(budget) {
     // An exclude path that is not normalized excludes nothing.
     if (PathView::is_normal(options.exclude_path)) exclude_ = PathView::from_normal(options.exclude_path);
   }
 
   bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
 
-  // Omits the files that are searched before `first`.
-  Result<void> for_each_file(const UnreadableSink& on_unreadable, const WalkVisitor& visit,
-                             std::optional<PathView> first = {}) {
-    const auto is_omitted = [&](const WalkItem& item) {
-      return (first && is_searched_before(item.path, *first)) || should_skip(item);
-    };
+  Result<void> for_each_file(const UnreadableSink& on_unreadable, const WalkVisitor& visit) {
     WalkRules rules;
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
+    rules.reach = WalkReach::all_files;
     rules.on_unreadable = on_unreadable;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
-    rules.enter = [&](const WalkItem& item) { return !is_omitted(item); };
-    const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
-    Result<void> walked = walk(ctx_, root_, rules, directories, [&](const WalkItem& item) -> Result<bool> {
-      const bool skipped = item.info->kind != FileKind::file || is_omitted(item);
+    rules.enter = [&](const WalkItem& item) { return !should_skip(item); };
+    if (style_.ignore_files) rules.on_listing = std::bind_front(&FileSelector::load_rules, this);
+    Result<void> walked = walk(source_, root_, rules, [&](const WalkItem& item) -> Result<bool> {
+      const bool skipped = item.info->kind != FileKind::file || should_skip(item);
       if (!budget_.ok()) return false;  // the ignore rules exhausted the budget; reported after the walk
       return skipped ? true : visit(item);
     });
@@ -77,113 +91,169 @@ class FileSelector {
 
  private:
   struct DirectoryRules {
-    IgnoreRules ignore;
-    IgnoreRules gitignore;
+    std::array<IgnoreRules, kIgnoreFiles.size()> files;
     uint64_t bytes = 0;
   };
 
   bool should_skip(const WalkItem& item) {
-    if (is_excluded(item.path)) return true;
+    if (is_excluded(item.path) || (options_.decoder != nullptr && item.path == options_.decoder->unlisted)) return true;
     // As in ripgrep, a file that a "!" rule includes is searched even if it is hidden.
     const IgnoreRules::Verdict verdict =
         style_.ignore_files ? ignore_verdict(item.path, item.info->is_dir()) : IgnoreRules::Verdict::none;
     if (verdict != IgnoreRules::Verdict::none) return verdict == IgnoreRules::Verdict::ignore;
-    if (style_.keep_summaries && is_summary(*item.info)) return false;
+    if (!style_.as_upstream && is_summary(*item.info)) return false;
     return style_.skip_hidden && is_hidden_name(item.info->name);
   }
 
-  // All .ignore files take precedence over all .gitignore files. Within each kind, the nearest directory with a
-  // matching rule decides.
+  // All .ignore files take precedence over all .gitignore files, and so on. Within each kind, the nearest directory
+  // with a matching rule decides.
   IgnoreRules::Verdict ignore_verdict(PathView path, bool is_dir) {
-    if (rules_.empty() || !budget_.earn(path.text().size() * kPathByteWeight)) return IgnoreRules::Verdict::none;
-    for (const auto& rule_file : {&DirectoryRules::ignore, &DirectoryRules::gitignore}) {
+    const IgnoreRules* const global = options_.global_ignore;
+    if (rules_.empty() && global == nullptr) return IgnoreRules::Verdict::none;
+    if (!budget_.earn(path.text().size() * kPathByteWeight)) return IgnoreRules::Verdict::none;
+    for (size_t kind = 0; kind < kIgnoreFiles.size(); ++kind) {
       for (PathView dir = path; dir != root_;) {
         dir = dir.parent();
         const auto found = rules_.find(dir.text());
         if (found == rules_.end()) continue;
         const IgnoreRules::Verdict verdict =
-            (found->second.*rule_file).evaluate(path.relative_to(dir).text().substr(1), is_dir, &budget_);
+            found->second.files[kind].evaluate(path.relative_to(dir).text().substr(1), is_dir, &budget_);
         if (verdict != IgnoreRules::Verdict::none) return verdict;
       }
     }
-    return IgnoreRules::Verdict::none;
+    return global != nullptr ? global->evaluate(path.text().substr(1), is_dir, &budget_) : IgnoreRules::Verdict::none;
   }
 
-  Result<std::vector<FileInfo>> list(PathView dir) {
-    Result<std::vector<FileInfo>> entries = source_.directories.list(dir);
-    if (!entries || !style_.ignore_files) return entries;
+  Result<void> load_rules(PathView dir, const std::vector<FileInfo>& entries) {
     // Drop the rules of directories that the walk has left.
     std::erase_if(rules_, [&](const auto& entry) { return !dir.is_within(PathView::from_normal(entry.first)); });
     DirectoryRules found;
-    for (const FileInfo& info : *entries) {
-      if (info.kind != FileKind::file || (info.name != ".gitignore" && info.name != ".ignore")) continue;
-      const Result<Bytes> text = read_rules(dir, info.name);
+    for (const FileInfo& info : entries) {
+      const bool is_repository = style_.as_upstream && info.name == ".git";
+      if (!is_repository && (info.is_dir() || (info.name != ".ignore" && info.name != ".gitignore"))) continue;
+      const size_t kind = is_repository ? 2 : info.name == ".gitignore" ? 1 : 0;
+      const Result<Path> path = Path::concat(dir, PathView::from_normal(kIgnoreFiles[kind]));
+      if (!path) continue;
+      const Result<Bytes> text = read_rules(*path, /*is_file=*/!is_repository && info.kind == FileKind::file);
+      if (!text && has_no_rules(text.error())) continue;
       if (!text) return std::unexpected(text.error());
       found.bytes += text->size();
-      (info.name == ".ignore" ? found.ignore : found.gitignore) = IgnoreRules::parse(text->view());
+      found.files[kind] = IgnoreRules::parse(text->view(), {.match_bytes = style_.as_upstream});
     }
     uint64_t bytes = found.bytes;
     for (const auto& entry : rules_) bytes += entry.second.bytes;
-    if (bytes > kMaxIgnoreBytes || found.ignore.is_truncated() || found.gitignore.is_truncated()) {
+    if (bytes > IgnoreRules::kMaxBytes || std::ranges::any_of(found.files, &IgnoreRules::is_truncated)) {
       return fail(ErrorCode::invalid_operation, std::string(dir.text()) + ": " + std::string(kCostlyIgnoreRules));
     }
-    if (!found.ignore.empty() || !found.gitignore.empty()) rules_.emplace(dir.text(), std::move(found));
-    return entries;
+    if (found.bytes > 0) rules_.emplace(dir.text(), std::move(found));
+    return {};
   }
 
   // An ignore file that is gone or may not be read ignores nothing. A storage failure must not change the results.
-  Result<Bytes> read_rules(PathView dir, std::string_view name) const {
-    const Result<Path> path = Path::join(dir, name);
-    if (!path) return Bytes();
-    const auto& read = source_.read_unordered ? source_.read_unordered : source_.read;
-    Result<Bytes> text = read(*path, 0, kMaxIgnoreBytes + 1);
-    if (!text && (was_removed(text.error()) || text.error().code == ErrorCode::permission_denied)) return Bytes();
-    return text;
+  static bool has_no_rules(const Error& error) {
+    return was_removed(error) || error.code == ErrorCode::permission_denied || error.sys_errno == ELOOP;
   }
 
-  const Context& ctx_;
+  // `is_file`: a listing shows a regular file. Otherwise `path` may be a symlink to one.
+  Result<Bytes> read_rules(PathView path, bool is_file) const {
+    if (!is_file) {
+      const Result<FileInfo> target = source_.fs().stat(source_.ctx(), path);
+      if (!target) return std::unexpected(target.error());
+      if (target->kind != FileKind::file) return Bytes();
+    }
+    const uint64_t size = options_.decoder != nullptr ? 0 : IgnoreRules::kMaxBytes + 1;
+    return decode_stored(options_, path, source_.read(path, 0, size));
+  }
+
   const PathView root_;
   const GrepOptions& options_;
   const GrepStyle style_;
-  const GrepSource& source_;
+  WalkSource& source_;
   SearchBudget& budget_;
   std::optional<PathView> exclude_;
   std::map<std::string, DirectoryRules, std::less<>> rules_;
 };
 
+// Searches the selected files. If the source reads in batches, the walk runs ahead of the search by one batch.
 class Grep {
  public:
-  Grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style, const GrepSource& source,
-       const GrepSink& sink, const LinePattern& pattern)
-      : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), sink_(sink), pattern_(pattern) {
+  Grep(WalkSource& source, PathView root, const GrepOptions& options, const GrepSink& sink, const LinePattern& pattern)
+      : ctx_(source.ctx()),
+        root_(root),
+        options_(options),
+        style_(style_of(options, source.fs().traits())),
+        source_(source),
+        sink_(sink),
+        pattern_(pattern) {
     matches_left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
-    if (!on_unreadable_ && style.skip_unreadable) on_unreadable_ = [](PathView) {};
+    if (!on_unreadable_ && style_.skip_unreadable) on_unreadable_ = [](PathView) {};
   }
 
   Result<void> run() {
-    FileSelector selector(ctx_, root_, options_, style_, source_, budget_);
+    FileSelector selector(source_, root_, options_, style_, budget_);
     if (matches_left_ == 0 || selector.is_excluded(root_)) return {};
-    const Result<FileInfo> info = source_.stat(root_);
-    if (!info) return std::unexpected(info.error());
-    if (!info->is_dir()) {
-      const Result<bool> searched = search(root_, ".");
-      return searched ? Result<void>{} : std::unexpected(searched.error());
-    }
-    return selector.for_each_file(on_unreadable_,
-                                  [this](const WalkItem& item) { return search(item.path, item.rel_path); });
+    const Result<FileInfo> info = source_.fs().stat(ctx_, root_);
+    if (!info || traits_.destructive_reads) return drop_value(info);
+    if (!info->is_dir()) return drop_value(search(root_));
+    // The queued files come before the directory that the walk reports or fails at, and may end the search.
+    const UnreadableSink in_order = [this](PathView dir) {
+      if (search_queue()) on_unreadable_(dir);
+    };
+    const Result<void> walked = selector.for_each_file(
+        on_unreadable_ ? in_order : nullptr,
+        [this](const WalkItem& file) -> Result<bool> { return batch_files_ == 0 ? search(file.path) : enqueue(file); });
+    if (budget_.ok()) search_queue();
+    return outcome_.value_or(false) ? walked : drop_value(outcome_);
   }
 
  private:
-  // Searches one file. `label` is the file name in its matches: the path relative to the root, or "." for the root.
-  // Returns false if the whole search should stop.
-  Result<bool> search(PathView path, std::string_view label) {
-    const LineSearchOptions options{options_.before_context, options_.after_context, style_.skip_binary,
-                                    style_.decode_bom};
+  struct QueuedFile {
+    Path path;
+    bool is_batched = false;
+  };
+
+  // This method and the next return false if the search has ended; see outcome_.
+  bool enqueue(const WalkItem& file) {
+    if (!outcome_.value_or(false)) return false;
+    const bool is_rejected = traits_.is_unlistable && traits_.is_unlistable(file.path);  // read alone, for its error
+    // An object store needs more requests to distinguish an empty file from a directory.
+    if (file.info->size == 0 && traits_.recursive_listing && !is_rejected) return true;
+    queue_.push_back({Path(file.path), !is_rejected && file.info->size <= batching_.max_file_bytes});
+    if (queue_.back().is_batched) queued_bytes_ += file.info->size;
+    return (queue_.size() < batch_files_ && queued_bytes_ < kMaxGrepBatchBytes) || search_queue();
+  }
+
+  bool search_queue() {
+    const std::vector<QueuedFile> files = std::exchange(queue_, {});
+    queued_bytes_ = 0;
+    batch_files_ = std::min(batch_files_ * 2, batching_.max_files);
+    std::vector<PathView> batch;
+    for (const QueuedFile& file : files) {
+      if (file.is_batched) batch.push_back(file.path);
+    }
+    std::vector<Result<Bytes>> contents;
+    if (!batch.empty()) contents = source_.fs().read_many(ctx_, batch);
+    auto content = contents.begin();
+    for (const QueuedFile& file : files) {
+      outcome_ = file.is_batched ? search(file.path, std::move(*content++)) : search(file.path);
+      if (!outcome_.value_or(false)) break;
+    }
+    return outcome_.value_or(false);
+  }
+
+  // Searches one file. `whole` is the result of reading it, if that was done. Returns false if the search should stop.
+  Result<bool> search(PathView path, std::optional<Result<Bytes>> whole = {}) {
+    if (options_.decoder != nullptr)
+      whole = decode_stored(options_, path, whole ? *std::move(whole) : source_.read(path, 0, 0));
+    const std::string_view label = path == root_ ? "." : path.relative_to(root_).text().substr(1);
+    const LineSearchOptions options{options_.before_context, options_.after_context, style_.text_only,
+                                    style_.text_only};
     LineSearch search(pattern_, options, std::string(label), matches_left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
       if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
-      Result<Bytes> chunk = source_.read(path, offset, kChunkBytes);
+      Result<Bytes> chunk = whole ? *whole : source_.read(path, offset, kChunkBytes);
+      if (whole && chunk) chunk = chunk->slice(offset, kChunkBytes);
       if (!chunk) {
         const bool skip =
             path != root_ && (was_removed(chunk.error()) || skip_unreadable(on_unreadable_, path, chunk.error()));
@@ -206,49 +276,27 @@ class Grep {
   const PathView root_;
   const GrepOptions& options_;
   const GrepStyle style_;
-  const GrepSource& source_;
+  WalkSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
   UnreadableSink on_unreadable_ = options_.on_unreadable;
   SearchBudget budget_{ctx_};  // limits the CPU time of matching; input earns it and matching spends it
   uint64_t matches_left_ = 0;  // remaining under node_limit
+  const FileSystemTraits& traits_ = source_.fs().traits();
+
+  const ReadBatching batching_ = source_.read_batching(options_);
+  size_t batch_files_ = batching_.first_files;
+  std::vector<QueuedFile> queue_;
+  uint64_t queued_bytes_ = 0;    // of the batched files, as listed
+  Result<bool> outcome_ = true;  // of search() for the latest queued file
 };
 
 }  // namespace
 
-bool is_searched_before(PathView path, PathView file) {
-  // With '/' before all other bytes, paths compare component by component.
-  const auto rank = [](char c) { return c == '/' ? -1 : static_cast<unsigned char>(c); };
-  return !file.is_within(path) && std::ranges::lexicographical_compare(path.text(), file.text(), {}, rank, rank);
-}
-
-Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView root, const GrepOptions& options,
-                                                  const GrepSource& source, std::optional<PathView> first) {
-  constexpr size_t kMaxBytes = 2 << 20;
-  constexpr size_t kOverheadBytes = 128;  // per file, including the caller's index
-  SearchBudget budget{ctx};
-  FileSelector selector(ctx, root, options, effective_style(options, GrepStyle::everything()), source, budget);
-  UnreadableSink on_unreadable;
-  if (options.on_unreadable) on_unreadable = [](PathView) {};  // the search itself reports them
-  std::vector<SearchedFile> files;
-  size_t bytes = 0;
-  const auto add = [&](const WalkItem& item) -> Result<bool> {
-    // A directory's listing is in memory anyway, and each further call would sort it again.
-    if (first && bytes > kMaxBytes && item.path.parent() != files.back().path.view().parent()) return false;
-    files.push_back({Path(item.path), item.info->size});
-    bytes += item.path.text().size() + kOverheadBytes;
-    return true;
-  };
-  const Result<void> walked = selector.for_each_file(on_unreadable, add, first);
-  if (!walked) return std::unexpected(walked.error());
-  return files;
-}
-
-Result<void> walk_grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style,
-                       const GrepSource& source, const GrepSink& sink) {
+Result<void> walk_grep(WalkSource& source, PathView root, const GrepOptions& options, const GrepSink& sink) {
   const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
   if (!pattern) return std::unexpected(pattern.error());
-  return Grep(ctx, root, options, effective_style(options, style), source, sink, *pattern).run();
+  return Grep(source, root, options, sink, *pattern).run();
 }
 
 }  // namespace ragfs

@@ -1,6 +1,8 @@
 #include "ragfs/fs/walk.h"
 
 #include <algorithm>
+#include <map>
+#include <string>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
@@ -16,6 +18,8 @@ struct Frame {
   Path dir;
   std::vector<FileInfo> children;
   size_t next = 0;
+  size_t entered = 0;        // subdirectories so far
+  size_t prefetch_end = 0;   // the children before it have been considered for prefetching
   bool is_reported = false;  // to WalkRules::on_unreadable
 };
 
@@ -29,8 +33,8 @@ void sort_children(std::vector<FileInfo>& entries, WalkOrder order) {
 
 class Walker {
  public:
-  Walker(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source)
-      : ctx_(ctx), root_(root), rules_(rules), source_(source) {}
+  Walker(WalkSource& source, PathView root, const WalkRules& rules)
+      : ctx_(source.ctx()), root_(root), rules_(rules), source_(source) {}
 
   Result<void> run(const WalkVisitor& visit) {
     if (rules_.level_limit == 0) return {};
@@ -38,6 +42,7 @@ class Walker {
     while (!frames_.empty()) {
       Frame& frame = frames_.back();
       if (frame.next == frame.children.size()) {
+        forget_below(frame.dir);
         frames_.pop_back();
         continue;
       }
@@ -57,6 +62,7 @@ class Walker {
       if (!keep_going) return std::unexpected(keep_going.error());
       if (!*keep_going) return {};
       if (!should_enter(item)) continue;
+      ++frame.entered;
       if (Result<void> pushed = push_directory(*path); !pushed) return pushed;
     }
     return {};
@@ -76,7 +82,10 @@ class Walker {
   Result<void> push_directory(PathView dir) {
     // should_stop() covers the deadline and cancellation. An interrupt (Ctrl-C) is checked only once per directory.
     if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, dir);
-    Result<std::vector<FileInfo>> entries = source_.list(dir);
+    Result<std::vector<FileInfo>> entries = list(dir);
+    if (entries && rules_.on_listing) {
+      if (Result<void> seen = rules_.on_listing(dir, *entries); !seen) entries = std::unexpected(seen.error());
+    }
     if (!entries) {
       const bool skip = !frames_.empty() && (is_absence(entries.error().code) ||
                                              skip_unreadable(rules_.on_unreadable, dir, entries.error()));
@@ -85,30 +94,63 @@ class Walker {
     std::erase_if(*entries, [](const FileInfo& info) { return is_internal_name(info.name); });
     sort_children(*entries, rules_.order);
     frames_.push_back({Path(dir), *std::move(entries)});
-    announce_subdirectories(frames_.back());
     return {};
   }
 
-  void announce_subdirectories(const Frame& frame) const {
-    if (!source_.upcoming) return;
-    std::vector<Path> paths;
-    for (const FileInfo& child : frame.children) {
-      if (!child.is_dir()) continue;
-      if (ctx_.should_stop()) return;
-      Result<Path> path = Path::join(frame.dir, child.name);
-      if (path && should_enter(make_item(*path, child, frames_.size()))) paths.push_back(*std::move(path));
+  Result<std::vector<FileInfo>> list(PathView dir) {
+    if (!prefetched_.contains(dir.text())) {
+      const WalkReach reach = rules_.level_limit == 1 ? WalkReach::unknown : rules_.reach;
+      auto listings = frames_.empty() ? source_.prefetch_root(dir, reach) : prefetch_children(frames_.back());
+      if (!listings) return std::unexpected(std::move(listings.error()));
+      for (auto& [path, entries] : *listings) prefetched_.try_emplace(path.text(), std::move(entries));
     }
-    if (!paths.empty()) source_.upcoming(paths);
+    const auto found = prefetched_.find(dir.text());
+    if (found == prefetched_.end()) return source_.list(dir);
+    return std::move(prefetched_.extract(found).mapped());
+  }
+
+  // Offers the current child of `frame` and the following subdirectories to the source, each at most once.
+  Result<WalkSource::Listings> prefetch_children(Frame& frame) {
+    if (frame.next <= frame.prefetch_end) return WalkSource::Listings();
+    std::vector<Path> dirs;
+    size_t obtained = frame.entered - 1;
+    for (size_t i = frame.next - 1; i < frame.children.size() && dirs.size() < source_.max_siblings(); ++i) {
+      frame.prefetch_end = i + 1;
+      const FileInfo& child = frame.children[i];
+      if (!child.is_dir()) continue;
+      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, frame.dir);
+      Result<Path> path = Path::join(frame.dir, child.name);
+      if (!path || !should_enter(make_item(*path, child, frames_.size()))) continue;
+      if (prefetched_.contains(path->text())) {
+        ++obtained;
+      } else {
+        dirs.push_back(*std::move(path));
+      }
+    }
+    if (dirs.empty()) return WalkSource::Listings();
+    return source_.prefetch_siblings(std::vector<PathView>(dirs.begin(), dirs.end()), obtained);
+  }
+
+  // A recursive listing also returns directories that the walk does not enter. '0' is the character after '/'.
+  void forget_below(const Path& dir) {
+    if (prefetched_.empty()) return;
+    prefetched_.erase(prefetched_.lower_bound(dir.text() + '/'), prefetched_.lower_bound(dir.text() + '0'));
   }
 
   const Context& ctx_;
   const PathView root_;
   const WalkRules& rules_;
-  const DirectorySource& source_;
+  WalkSource& source_;
   std::vector<Frame> frames_;
+  std::map<std::string, std::vector<FileInfo>, std::less<>> prefetched_;  // by directory
 };
 
 }  // namespace
+
+bool is_walked_before(std::string_view a, std::string_view b) {
+  const auto rank = [](char c) { return c == '/' ? -1 : int{static_cast<unsigned char>(c)}; };
+  return std::ranges::lexicographical_compare(a, b, {}, rank, rank);
+}
 
 bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& error) {
   // A denial without an errno means expired credentials or a wrong key. Skipping it would hide every file.
@@ -117,20 +159,19 @@ bool skip_unreadable(const UnreadableSink& sink, PathView path, const Error& err
   return true;
 }
 
-Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
-                  const WalkVisitor& visit) {
-  return Walker(ctx, root, rules, source).run(visit);
+Result<void> walk(WalkSource& source, PathView root, const WalkRules& rules, const WalkVisitor& visit) {
+  return Walker(source, root, rules).run(visit);
 }
 
-Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, const TreeOptions& options,
-                                         const DirectorySource& source) {
+Result<std::vector<TreeEntry>> walk_tree(WalkSource& source, PathView root, const TreeOptions& options) {
   std::vector<TreeEntry> entries;
   if (options.node_limit == 0) return entries;
   const WalkRules rules{.order = WalkOrder::directories_first,
                         .level_limit = options.level_limit,
+                        .reach = WalkReach::all_listings,
                         .on_unreadable = options.on_unreadable};
   uint64_t count = 0;
-  const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
+  const Result<void> walked = walk(source, root, rules, [&](const WalkItem& item) -> Result<bool> {
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
     TreeEntry entry{std::string(item.path.text()), std::string(item.rel_path), *item.info};
     if (!options.on_entry) {

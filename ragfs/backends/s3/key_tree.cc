@@ -31,11 +31,6 @@ bool KeyTree::add(const std::vector<ListedObject>& objects) {
   return key_count_ < kMaxKeysKept;
 }
 
-const std::vector<FileInfo>* KeyTree::find(const std::string& directory) const {
-  const auto it = directories_.find(directory);
-  return it != directories_.end() && is_complete(directory) ? &it->second.get() : nullptr;
-}
-
 void KeyTree::extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit) {
   for (auto& [key, entries] : std::exchange(directories_, {})) {
     if (is_complete(key)) visit(std::string_view(key).substr(root_.size()), std::move(entries).build());

@@ -28,8 +28,6 @@ class KeyTree {
   // Marks all directories as complete. Call it only after the last page of the listing has been added.
   void finish() { complete_ = true; }
 
-  // Returns the entries of the directory with this key, or nullptr if it is unknown or only partly listed.
-  const std::vector<FileInfo>* find(const std::string& directory) const;
   // Passes each completely listed directory to `visit`, with its key relative to the root, and empties the tree.
   void extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit);
 

@@ -1,0 +1,31 @@
+#include "ragfs/fs/walk_source.h"
+
+#include <utility>
+
+namespace ragfs {
+
+Result<WalkSource::Listings> WalkSource::prefetch_root(PathView root, WalkReach reach) {
+  if (!fs_.traits().recursive_listing || reach == WalkReach::unknown) return Listings();
+  return fs_.read_dirs_below(ctx_, root, SIZE_MAX);  // the backend bounds the size of the result
+}
+
+Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathView> dirs, size_t /*obtained*/) {
+  std::vector<Result<std::vector<FileInfo>>> results = fs_.read_dir_many(ctx_, dirs);
+  if (!results.front()) return std::unexpected(std::move(results.front().error()));
+  Listings listings;
+  for (size_t i = 0; i < dirs.size(); ++i) {
+    if (results[i]) listings.push_back({Path(dirs[i]), *std::move(results[i])});
+  }
+  return listings;
+}
+
+size_t WalkSource::max_siblings() const { return fs_.traits().database ? 256 : 0; }
+
+ReadBatching WalkSource::read_batching(const GrepOptions& options) const {
+  if (fs_.traits().database) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
+  if (!fs_.traits().recursive_listing) return {};
+  // Each file after the last match is a wasted request.
+  return {.first_files = 32, .max_files = options.node_limit ? 32U : 256U, .max_file_bytes = 4 << 20};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,64 @@
+// WalkSource: supplies the listings and files of one tree, glob or grep, with as few requests as the storage allows.
+//
+// This class reads from a FileSystem and chooses by its traits. An object store lists the whole subtree at once, a
+// database lists sibling directories in one statement, and both read files in batches. The cache derives a source that
+// requests only its misses (cache/tree_walker.cc). A source affects the cost of a walk, not its results.
+// Thread safety: belongs to one thread.
+#pragma once
+
+#include <span>
+#include <vector>
+
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+// How much of the tree below its root a walk expects to need.
+enum class WalkReach : uint8_t {
+  unknown,  // perhaps only the root's listing
+  some_listings,
+  all_listings,
+  all_files,  // and all listings; the root is known to be a directory
+};
+
+// The sizes of the read_many() calls of a grep. They start small, so that a search that ends early wastes little.
+struct ReadBatching {
+  size_t first_files = 0;       // 0 = read the files one by one
+  size_t max_files = 0;         // the size doubles up to this
+  uint64_t max_file_bytes = 0;  // larger files are read alone
+};
+
+class WalkSource {
+ public:
+  using Listings = std::vector<DirectoryListing>;
+
+  // `fs` and `ctx` must outlive this object.
+  WalkSource(FileSystem& fs, const Context& ctx) : fs_(fs), ctx_(ctx) {}
+  virtual ~WalkSource() = default;
+
+  FileSystem& fs() const { return fs_; }
+  const Context& ctx() const { return ctx_; }
+
+  // As FileSystem::read_dir() and read().
+  virtual Result<std::vector<FileInfo>> list(PathView dir) { return fs_.read_dir(ctx_, dir); }
+  virtual Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) {
+    return fs_.read(ctx_, file, offset, size);
+  }
+
+  // The two prefetch methods return any complete listings. The walk calls list() for the directories that it still
+  // lacks. An error counts as that of listing `root`, or the first of `dirs`.
+  virtual Result<Listings> prefetch_root(PathView root, WalkReach reach);
+  // `dirs`: the next subdirectories of one directory that the walk needs, at most max_siblings() of them.
+  // `obtained`: for how many of their siblings it needs no listing any more.
+  virtual Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t obtained);
+  // 0 if prefetch_siblings() saves no requests.
+  virtual size_t max_siblings() const;
+
+  virtual ReadBatching read_batching(const GrepOptions& options) const;
+
+ private:
+  FileSystem& fs_;
+  const Context& ctx_;
+};
+
+}  // namespace ragfs
