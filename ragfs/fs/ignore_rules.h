@@ -13,13 +13,19 @@
 
 namespace ragfs {
 
+struct IgnoreSyntax {
+  bool match_bytes = false;    // '?' and a class match one byte, as in Git and upstream, instead of one character
+  bool skip_anchored = false;  // the file belongs to no directory of the tree
+};
+
 class IgnoreRules {
  public:
   static constexpr size_t kMaxRules = 10'000;
+  static constexpr uint64_t kMaxBytes = uint64_t{4} << 20;  // of all ignore files that apply to one directory
 
   IgnoreRules() = default;
   // Skips invalid patterns, as git does. Check is_truncated() before using the result.
-  static IgnoreRules parse(std::string_view text);
+  static IgnoreRules parse(std::string_view text, IgnoreSyntax syntax = {});
 
   enum class Verdict : uint8_t { none, ignore, keep };
   // The last rule that matches decides. `rel_path` is relative to the directory that holds the file.
@@ -36,6 +42,7 @@ class IgnoreRules {
     bool only_dirs = false;  // "pattern/"
   };
   std::vector<Rule> rules_;
+  bool match_bytes_ = false;
 };
 
 }  // namespace ragfs

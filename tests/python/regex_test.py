@@ -37,6 +37,8 @@ CASES = [
     (r"(?-u:\b)API", "用API", "xAPI"), (r"[[:alpha:]]", "e", "é"), (r"\p{Emoji}", "😀", "x"), (r"^(a|[Aa])$", "A", "b"),
     (r"[\w--\d]", "字", "３"), (r"(?x) a \  b # c", "a b", "ab"), (r"^.{1200,}$", "字" * 1200, "字" * 1199),
     (r"^(x{40}){30,31}$", "x" * 1240, "x" * 1280), (r"\p{Age=V6_0}", "₹", "₿"), (r"a++a", "aa", "a"),
+    (r"^\w$", "\U0002ebf0", "\U0002ee5e"), (r"a\b", "a\U0001fae9", "a\u1c89"), (r"^\d$", "\U00010d40", "\U00010d4a"),
+    (r"^\p{Han}$", "\U0002ee5d", "\U0002ee5e"),
 ]
 INVALID = ["(", ")", "[a", "a{", "{a}", "a{,2}", "*", r"(a)\1", "(?=a)", "(?<!a)", r"\Qa\E", r"\p{Nope}", r"\ud800",
            "[z-a]", r"[\w-a]", r"(?-u:\xff)", r"\b(?-u:\b)", "(?mR)^", "(" * 9999, "[" * 9999, "a" + "+" * 9999,
@@ -146,6 +148,52 @@ def test_braces_in_ignore_rules_list_alternatives(tmp_path):
         (tmp_path / name).write_text("needle")
     (tmp_path / ".ignore").write_text("*\n!*.{md,txt}\n\\{a\\}.md\n")
     assert [line.split(":")[0] for line in grep(tmp_path, "needle").stdout.split()] == ["/a.md", "/b.txt"]
+
+
+SEARCHED_FILES = """
+import json, sys
+import oracle
+oracle.stand_in_for_openviking()
+import ragfs_python
+client = ragfs_python.RAGFSBindingClient()
+client.mount("localfs", "/m", {"local_dir": sys.argv[1]})
+print(json.dumps(sorted(match["file"] for match in client.grep("/m", "needle", recursive=True)["matches"])))
+"""
+
+
+def check_ignore_files(home, module):
+    kept = ["anchored", "keep.ex", "keep.gl", "space", "sub.ex2", "甲.md"]
+    ignored = ["a.ex", "a.md", "d/a.ex2", "d/linked", "space ", "tab", "wide", "乙.txt"]
+    files = {**{"r/" + name: "needle" for name in [*kept, *ignored, "d/a.gl", "other"]},
+             "r/.gitignore": "tab\t\nwide\u3000\nspace\\ \n?.md\n???.txt\n!keep.ex\n", "r/rules": "linked",
+             "r/.git/info/exclude": "*.ex\n!keep.gl\n", "r/d/.git/info/exclude": "*.ex2\n", "r/e/.git": "gitdir: x",
+             ".config/git/ignore": "*.gl\n/anchored\n", "excludes": "other\n"}
+    for name, text in files.items():
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(text)
+    (home / "r/d/.ignore").symlink_to("../rules")
+    (home / "r/e/.ignore").symlink_to(".ignore")
+    for config, extra in (("", "other"), ('[core]\n\texcludesFile = "~/excludes"\n', "d/a.gl")):
+        (home / ".gitconfig").write_text(config)
+        found = run_python("-c", SEARCHED_FILES, home / "r", module=module, HOME=str(home), XDG_CONFIG_HOME="")
+        assert json.loads(found) == sorted([*kept, extra])
+
+
+def test_module_applies_the_ignore_files_of_git(tmp_path):
+    check_ignore_files(tmp_path, OURS)
+
+
+@pytest.mark.integration
+def test_upstream_applies_the_same_ignore_files(tmp_path, upstream_module):
+    check_ignore_files(tmp_path, upstream_module)
+
+
+@pytest.mark.integration
+def test_upstream_knows_no_more_characters(upstream_module):
+    lines = [chr(code) for code in (*range(0x80, 0xD800), *range(0xE000, 0x20000), *range(0x2B700, 0x32400))]
+    patterns = [r"\w", r"\d", r"\s", r"\p{Han}"]
+    for pattern, ours, theirs in zip(patterns, search(lines, patterns), search(lines, patterns, upstream_module)):
+        assert not set(theirs) - set(ours), pattern
 
 
 @pytest.mark.integration
