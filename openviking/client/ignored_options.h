@@ -7,18 +7,21 @@
 
 #include <nlohmann/json_fwd.hpp>
 #include <string>
+#include <string_view>
 #include <vector>
-
-#include "ragfs/error.h"
 
 namespace ragfs::openviking {
 
 // Returns the warnings for the constructor's `config`, which parse_options() has accepted.
 std::vector<std::string> ignored_client_options(const nlohmann::json& config);
 
-// Returns the warnings for the parameters of a mount of `type`.
-// Errors: config, for a key such as `tls` or `read_only` that only a mount in RAGFS's YAML configuration supports.
-// Ignoring such a key could weaken security or consistency.
-Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const nlohmann::json& parameters);
+// "None" counts as unset because mount(), like upstream's, converts Python's None to that string.
+bool is_unset(const nlohmann::json& value);
+
+using OptionNames = std::vector<std::string_view>;
+
+// Warns about each key of `section` that is set but not listed in `used`, unless its value equals that in `defaults`.
+void warn_unless_used(const nlohmann::json& section, std::string_view prefix, const OptionNames& used,
+                      const nlohmann::json& defaults, std::vector<std::string>& warnings);
 
 }  // namespace ragfs::openviking

@@ -5,149 +5,167 @@
 #include <algorithm>
 #include <cstdint>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "openviking/client/ignored_options.h"
 #include "ragfs/base/features.h"
+#include "ragfs/config/fields.h"
 
 namespace ragfs::openviking {
 namespace {
 
 using Json = nlohmann::json;
 
-// mount() converts None to the string "None", which counts as not given.
-void read_text(const Json& parameters, const char* key, std::string& value) {
-  const auto at = parameters.find(key);
-  if (at != parameters.end() && at->is_string() && *at != "None") value = at->get<std::string>();
-}
+// Reads the parameters of one mount, and records which were used. As in upstream, a wrong type is an error only for an
+// integer. A parameter that is absent or has the wrong type leaves `value` unchanged.
+class MountParameters {
+ public:
+  MountParameters(const Json& parameters, const std::string& type)
+      : parameters_(parameters), prefix_(type + " option ") {}
 
-bool read_flag(const Json& parameters, const char* key, bool fallback) {
-  const auto at = parameters.find(key);
-  return at != parameters.end() && at->is_boolean() ? at->get<bool>() : fallback;
-}
+  // Does not count as a use.
+  Json peek(std::string_view key) const { return parameters_.value(std::string(key), Json()); }
 
-Result<void> read_integer(const Json& parameters, const char* key, int64_t& value) {
-  const auto at = parameters.find(key);
-  if (at == parameters.end()) return {};
-  if (!at->is_number_integer()) return fail(ErrorCode::config, fmt::format("{} must be an integer", key));
-  value = at->get<int64_t>();
-  return {};
-}
-
-// The functions below store secrets in the `given_` fields, which the configuration file cannot set (config.h).
-
-Result<void> parse_localfs(const Json& parameters, MountConfig& mount) {
-  const auto dir = parameters.find("local_dir");
-  if (dir == parameters.end() || !dir->is_string()) {
-    return fail(ErrorCode::plugin, "local_dir is required in configuration");
+  void read(std::string_view key, std::string& value) {
+    if (use(key, Json::value_t::string) && peek(key) != "None") value = peek(key).get<std::string>();
   }
-  mount.local_dir = dir->get<std::string>();
-  return {};
-}
-
-Result<void> parse_redis_queuefs(const Json& parameters, QueueSection& queue) {
-  queue.in_redis = true;
-  const auto name = parameters.find("service_name");
-  if (name == parameters.end()) return {};
-  if (!name->is_string()) return fail(ErrorCode::config, "service_name must be a string");
-  queue.service_name = name->get<std::string>();
-  return {};
-}
-
-Result<void> parse_queuefs(const Json& parameters, QueueSection& queue) {
-  const std::string backend = parameters.contains("backend") && parameters["backend"].is_string()
-                                  ? parameters["backend"].get<std::string>()
-                                  : "memory";
-  if (auto read = read_integer(parameters, "recover_stale_sec", queue.recover_stale_sec); !read) return read;
-  if (auto read = read_integer(parameters, "busy_timeout_ms", queue.busy_timeout_ms); !read) return read;
-  // Reached only without a runtime. With one, parse_mount_parameters() calls parse_redis_queuefs() instead.
-  if (backend == "cache") {
-    if (!feature::kRedis.built) return feature::kRedis.missing();
-    return fail(ErrorCode::config, "queuefs backend=cache requires a configured CacheRuntime provider");
+  void read(std::string_view key, bool& value) {
+    if (use(key, Json::value_t::boolean)) value = peek(key).get<bool>();
   }
-  if (backend == "sqlite" || backend == "sqlite3") {
-    read_text(parameters, "db_path", queue.db_path);
-    if (queue.db_path.empty()) {
-      return fail(ErrorCode::config, "queuefs db_path is required when backend=sqlite or backend=sqlite3");
+  void read(std::string_view key, int64_t& value) {
+    used_.push_back(key);
+    if (check_integer(key)) value = peek(key).get<int64_t>();
+  }
+  // Reads parameters that have the name and meaning of a configuration key. `section` describes `*owner`.
+  void read_fields(const Section& section, void* owner, const OptionNames& keys) {
+    for (const Field& field : section.fields) {
+      if (std::ranges::count(keys, field.name) == 0) continue;
+      switch (field.kind) {
+        case FieldKind::boolean: read(field.name, *static_cast<bool*>(field.address(owner))); break;
+        case FieldKind::integer: read(field.name, *static_cast<int64_t*>(field.address(owner))); break;
+        case FieldKind::text:
+        case FieldKind::choice: read(field.name, *static_cast<std::string*>(field.address(owner))); break;
+        default: break;  // reported as ignored
+      }
     }
-  } else if (backend != "memory") {
-    return fail(ErrorCode::config,
-                fmt::format("unsupported queue backend: {} (valid: memory, sqlite, sqlite3, cache)", backend));
   }
-  return {};
-}
 
-Result<void> parse_sqlfs(const Json& parameters, SqlSection& sql) {
-  // Upstream checks the types of its cache parameters only for sqlfs.
-  if (parameters.contains("cache_enabled") && !parameters["cache_enabled"].is_boolean()) {
-    return fail(ErrorCode::config, "cache_enabled must be a boolean");
+  bool check_integer(std::string_view key) {
+    if (!peek(key).is_null() && !peek(key).is_number_integer()) reject(fmt::format("{} must be an integer", key));
+    return peek(key).is_number_integer();
   }
-  int64_t unused = 0;
-  if (auto read = read_integer(parameters, "cache_max_size", unused); !read) return read;
-  if (auto read = read_integer(parameters, "busy_timeout_ms", sql.busy_timeout_ms); !read) return read;
-  read_text(parameters, "db_path", sql.db_path);
-  std::string backend = "sqlite";
-  read_text(parameters, "backend", backend);
-  if (backend == "sqlite" || backend == "sqlite3") {
-    // For an empty path, SQLite creates a temporary file that only one connection can see.
-    sql.temporary = parameters.value("db_path", Json()) == "";
-    if (sql.temporary) sql.pool_size = 1;
-    return {};
+  void reject(std::string message, ErrorCode code = ErrorCode::config) {
+    if (!error_) error_ = Error{code, std::move(message)};
   }
-  if (backend != "postgresql" && backend != "mysql" && backend != "mariadb" && backend != "tidb") {
-    return fail(
-        ErrorCode::config,
-        fmt::format("unsupported backend: {} (valid: sqlite, sqlite3, postgresql, mysql, mariadb, tidb)", backend));
-  }
-  sql.backend = backend == "postgresql" ? "postgresql" : "mariadb";
-  if (auto read = read_integer(parameters, "port", sql.port); !read) return read;
-  if (auto read = read_integer(parameters, "stall_timeout_ms", sql.stall_timeout_ms); !read) return read;
-  read_text(parameters, "host", sql.host);
-  read_text(parameters, "user", sql.user);
-  read_text(parameters, "password", sql.given_password);
-  read_text(parameters, "database", sql.database);
-  if (sql.database.empty()) {
-    return fail(ErrorCode::config, fmt::format("sqlfs database is required when backend={}", backend));
-  }
-  return {};
-}
 
-void parse_s3fs(const Json& parameters, S3Section& s3) {
-  read_text(parameters, "bucket", s3.bucket);
-  read_text(parameters, "region", s3.region);
-  read_text(parameters, "endpoint", s3.endpoint);
-  read_text(parameters, "prefix", s3.prefix);
-  read_text(parameters, "profile", s3.profile);
-  read_text(parameters, "ca_file", s3.ca_file);
-  read_text(parameters, "access_key_id", s3.access_key_id);
-  read_text(parameters, "secret_access_key", s3.given_secret_access_key);
-  read_text(parameters, "session_token", s3.given_session_token);
-  read_text(parameters, "normalize_encoding_chars", s3.normalize_encoding_chars);
-  read_text(parameters, "directory_marker_mode", s3.directory_marker_mode);
-  read_text(parameters, "server_side_encryption", s3.server_side_encryption);
-  read_text(parameters, "sse_kms_key_id", s3.sse_kms_key_id);
-  if (s3.access_key_id.empty() || s3.given_secret_access_key.empty()) {  // used only when both are set
-    s3.access_key_id.clear();
-    s3.given_secret_access_key.clear();
+  // Returns the first error, or else the warnings.
+  Result<std::vector<std::string>> finish() {
+    // These are keys of a mount in the YAML file. Ignoring one could weaken security or consistency.
+    for (const std::string_view key :
+         {"tls", "ca_file", "encrypted", "read_only", "cache", "revalidate_ms", "profile"}) {
+      if (is_unset(peek(key)) || (peek(key).is_string() && std::ranges::count(used_, key) > 0)) continue;
+      reject(fmt::format("'{}' is not supported by mount(); remove it", key));
+    }
+    if (error_) return std::unexpected(*error_);
+    // Values that OpenViking passes by default, and that therefore get no warning. "version" is passed to serverinfofs.
+    const Json defaults = {{"version", "1.0.0"}, {"recover_stale_sec", 0}, {"busy_timeout_ms", 5000}};
+    warn_unless_used(parameters_, prefix_, used_, defaults, warnings_);
+    return std::move(warnings_);
   }
-  s3.disable_ssl = !read_flag(parameters, "use_ssl", !read_flag(parameters, "disable_ssl", false));
-  s3.use_path_style = read_flag(parameters, "use_path_style", true);
-  s3.disable_batch_delete = read_flag(parameters, "disable_batch_delete", false);
-  s3.auto_detect_content_type = read_flag(parameters, "auto_detect_content_type", false);
-}
+
+ private:
+  bool use(std::string_view key, Json::value_t type) {
+    used_.push_back(key);
+    if (peek(key).type() != type && !is_unset(peek(key))) {
+      warnings_.push_back(
+          fmt::format("{}{} is ignored, because it must be a {}", prefix_, key, Json(type).type_name()));
+    }
+    return peek(key).type() == type;
+  }
+
+  const Json& parameters_;
+  const std::string prefix_;
+  // ClientMounts reads the first three for all types of backend.
+  OptionNames used_ = {"durability", "server_encryption_enabled", "primary_encryption_enabled"};
+  std::vector<std::string> warnings_;
+  std::optional<Error> error_;
+};
 
 // The parameters of upstream's own caches in s3fs and sqlfs bound how long an outside change stays unnoticed.
 // They can only shorten `revalidate_ms`, because those caches hold no file contents.
-Result<void> parse_cache_parameters(const Json& parameters, std::initializer_list<const char*> ttl_keys,
-                                    MountConfig& mount) {
-  mount.cache = mount.cache && read_flag(parameters, "cache_enabled", true);
-  for (const char* key : ttl_keys) {
+void parse_cache_parameters(MountParameters& in, const OptionNames& ttl_keys, MountConfig& mount) {
+  bool enabled = true;
+  in.read("cache_enabled", enabled);
+  mount.cache = mount.cache && enabled;
+  for (const std::string_view key : ttl_keys) {
     int64_t secs = 0;  // selects the default, as in upstream
-    if (auto read = read_integer(parameters, key, secs); !read) return read;
+    in.read(key, secs);
     if (secs > 0 && secs <= mount.revalidate_ms / 1000) mount.revalidate_ms = secs * 1000;
   }
-  return {};
+}
+
+void parse_queuefs(MountParameters& in, bool has_runtime, QueueSection& queue) {
+  std::string backend = "memory";
+  in.read("backend", backend);
+  in.check_integer("recover_stale_sec");
+  in.check_integer("busy_timeout_ms");
+  if (backend == "cache") {
+    if (!feature::kRedis.built) in.reject(feature::kRedis.missing_message());
+    if (!has_runtime) in.reject("queuefs backend=cache requires a configured CacheRuntime provider");
+    queue.in_redis = true;
+    if (in.peek("service_name").is_null()) return;
+    if (!in.peek("service_name").is_string()) in.reject("service_name must be a string");
+    in.read("service_name", queue.service_name.emplace("None"));  // upstream takes even that name literally
+  } else if (backend == "sqlite" || backend == "sqlite3") {
+    in.read_fields(queue_fields(), &queue, {"db_path", "recover_stale_sec", "busy_timeout_ms"});
+    if (queue.db_path.empty()) in.reject("queuefs db_path is required when backend=sqlite or backend=sqlite3");
+  } else if (backend != "memory" || in.peek("backend") == "None") {
+    in.reject(fmt::format("unsupported queue backend: {} (valid: memory, sqlite, sqlite3, cache)",
+                          in.peek("backend").get<std::string>()));
+  }
+}
+
+void parse_sqlfs(MountParameters& in, SqlSection& sql) {
+  // Upstream checks the types of its cache parameters only for sqlfs.
+  const Json cache_enabled = in.peek("cache_enabled");
+  if (!cache_enabled.is_null() && !cache_enabled.is_boolean()) in.reject("cache_enabled must be a boolean");
+  in.check_integer("cache_max_size");
+  std::string backend = "sqlite";
+  in.read("backend", backend);
+  if (backend == "sqlite" || backend == "sqlite3") {
+    in.read_fields(sql_fields(), &sql, {"db_path", "busy_timeout_ms"});
+    // For an empty path, SQLite creates a temporary file that only one connection can see.
+    sql.temporary = in.peek("db_path") == "";
+    if (sql.temporary) sql.pool_size = 1;
+    return;
+  }
+  if (backend != "postgresql" && backend != "mysql" && backend != "mariadb" && backend != "tidb") {
+    in.reject(
+        fmt::format("unsupported backend: {} (valid: sqlite, sqlite3, postgresql, mysql, mariadb, tidb)", backend));
+  }
+  sql.backend = backend == "postgresql" ? "postgresql" : "mariadb";
+  in.read_fields(sql_fields(), &sql, {"host", "port", "user", "database", "busy_timeout_ms", "stall_timeout_ms"});
+  in.read("password", sql.given_password);
+  if (sql.database.empty()) in.reject("sqlfs database is required when backend=" + backend);
+}
+
+void parse_s3fs(MountParameters& in, S3Section& s3) {
+  in.read_fields(s3_fields(), &s3,
+                 {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
+                  "directory_marker_mode", "server_side_encryption", "sse_kms_key_id", "disable_ssl", "use_path_style",
+                  "disable_batch_delete", "auto_detect_content_type", "stall_timeout_ms"});
+  bool use_ssl = !s3.disable_ssl;
+  in.read("use_ssl", use_ssl);
+  s3.disable_ssl = !use_ssl;
+  for (const char* key : {"access_key_id", "secret_access_key"}) {
+    if (is_unset(in.peek(key)) || !in.peek(key).is_string()) return;  // an incomplete pair is ignored
+  }
+  in.read("access_key_id", s3.access_key_id);
+  in.read("secret_access_key", s3.given_secret_access_key);
+  in.read("session_token", s3.given_session_token);
 }
 
 // Names the type of a parameter in an error message.
@@ -159,11 +177,8 @@ std::string_view kind_of(const Json& value) {
 
 }  // namespace
 
-Result<void> parse_mount_parameters(const Json& parameters, bool has_runtime, MountConfig& mount) {
+Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, bool has_runtime, MountConfig& mount) {
   const std::string& type = mount.type;
-  if (type == "queuefs" && has_runtime && parameters.value("backend", Json()) == "cache") {
-    return parse_redis_queuefs(parameters, mount.queue);
-  }
   if (const auto backups = parameters.find("backups"); backups != parameters.end()) {
     if (!backups->is_structured()) {
       return fail(ErrorCode::config, fmt::format("'backups' must be a JSON object/array, got {}", kind_of(*backups)));
@@ -178,22 +193,22 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_runtime, Mo
       return fail(ErrorCode::config, fmt::format("'{}' must be a boolean, got {}", flag, kind_of(parameters[flag])));
     }
   }
-  if (type == "localfs") return parse_localfs(parameters, mount);
-  if (type == "queuefs") return parse_queuefs(parameters, mount.queue);
-  if (type == "sqlfs") {
-    if (auto parsed = parse_cache_parameters(parameters, {"cache_ttl_seconds"}, mount); !parsed) return parsed;
-    return parse_sqlfs(parameters, mount.sql);
+  MountParameters in(parameters, type);
+  if (type == "localfs") {
+    in.read("local_dir", mount.local_dir);
+    if (mount.local_dir.empty()) in.reject("local_dir is required in configuration", ErrorCode::plugin);
+  } else if (type == "queuefs") {
+    parse_queuefs(in, has_runtime, mount.queue);
+  } else if (type == "sqlfs") {
+    parse_cache_parameters(in, {"cache_ttl_seconds"}, mount);
+    parse_sqlfs(in, mount.sql);
+  } else if (type == "s3fs") {
+    parse_cache_parameters(in, {"cache_ttl", "stat_cache_ttl"}, mount);
+    parse_s3fs(in, mount.s3);
+  } else if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
+    in.reject(fmt::format("Plugin '{}' not registered", type), ErrorCode::plugin);
   }
-  if (type == "s3fs") {
-    if (auto parsed = parse_cache_parameters(parameters, {"cache_ttl", "stat_cache_ttl"}, mount); !parsed)
-      return parsed;
-    parse_s3fs(parameters, mount.s3);
-    return read_integer(parameters, "stall_timeout_ms", mount.s3.stall_timeout_ms);
-  }
-  if (type != "memfs" && type != "kvfs" && type != "serverinfofs") {
-    return fail(ErrorCode::plugin, fmt::format("Plugin '{}' not registered", type));
-  }
-  return {};
+  return in.finish();
 }
 
 }  // namespace ragfs::openviking

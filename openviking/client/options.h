@@ -21,17 +21,13 @@
 namespace ragfs::openviking {
 
 struct Options {
-  // Whether the mounts cache files. While parse_options() runs, whether OpenViking keeps files in its own provider.
-  bool cache_enabled = false;
-  bool cache_refused = false;  // the user has written `enabled: false`
+  bool cache_enabled = false;  // whether the mounts cache files
   Config config;               // its mounts and pathlock sections are not used
   // Upstream's defaults differ from those of config.pathlock, which the module ignores.
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
   std::optional<LogConfig> log;  // destination of warnings (module_log.h)
-  // The provider that OpenViking configured (upstream's "CacheRuntime"), if it is `redis` or `dynamic`. Queues and,
-  // with Redis, locks can be stored there. RAGFS_CONFIG changes only `config.cache`, the provider for files.
-  // `runtime->enabled` is OpenViking's original value of cache_enabled. If it is true, upstream RAGFS may have cached
-  // files there, and Client::open() invalidates those entries (upstream_cache.h).
+  // OvSettings::runtime. RAGFS_CONFIG changes only `config.cache`, the provider for files. If `runtime->enabled`,
+  // upstream RAGFS may have cached files there, and Client::open() invalidates those entries (upstream_cache.h).
   std::optional<CacheConfig> runtime;
   // Subtrees that OpenViking excludes from caching. Each applies as an absolute path and relative to every mount point.
   std::vector<std::string> bypass_prefixes;

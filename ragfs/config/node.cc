@@ -9,17 +9,14 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "ragfs/base/encoding.h"
 #include "ragfs/base/file_io.h"
 
 namespace ragfs {
 namespace {
 
 constexpr size_t kMaxNodes = 100'000;
-constexpr int kMaxDepth = 64;
 
 struct Converter {
   std::string_view file;
@@ -50,7 +47,8 @@ struct Converter {
 
   Result<Node> convert(const YAML::Node& from, int depth) {
     if (++nodes > kMaxNodes) return error(from.Mark(), fmt::format("more than {} values", kMaxNodes));
-    if (depth > kMaxDepth) return error(from.Mark(), fmt::format("nested deeper than {} levels", kMaxDepth));
+    if (depth > kMaxConfigDepth)
+      return error(from.Mark(), fmt::format("nested deeper than {} levels", kMaxConfigDepth));
     Node node;
     node.line = from.Mark().is_null() ? 0 : from.Mark().line + 1;
     switch (from.Type()) {
@@ -111,59 +109,6 @@ int second_document_line(const std::string& text) {
   return parser.HandleNextDocument(lines) && parser.HandleNextDocument(lines) ? lines.line() : 0;
 }
 
-// The YAML parser accepts more than JSON, but an ov.conf that OpenViking rejects must be rejected here too.
-Result<void> check_json(std::string_view text, std::string_view file) {
-  try {
-    // Only the syntax matters, so the callback discards every value.
-    const auto discarded =
-        nlohmann::json::parse(text, [](int, nlohmann::json::parse_event_t, nlohmann::json&) { return false; });
-    return {};
-  } catch (const nlohmann::json::parse_error& e) {
-    const size_t offset = std::min(e.byte == 0 ? 0 : e.byte - 1, text.size());
-    const std::string_view before = text.substr(0, offset);
-    const auto line = std::count(before.begin(), before.end(), '\n') + 1;
-    const size_t line_start = before.rfind('\n') + 1;  // 0 if there is no line break
-    // Drop the library's prefix "... at line L, column C: ", because the message below already has the position.
-    std::string_view reason = e.what();
-    if (const size_t colon = reason.find("column"); colon != std::string_view::npos) {
-      reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
-    }
-    reason = reason.substr(0, reason.find("; last read"));  // the rest quotes the file, which may hold secrets
-    return fail(ErrorCode::config,
-                fmt::format("{}:{}:{}: not valid JSON: {}", file, line, offset - line_start + 1, reason));
-  } catch (const nlohmann::json::exception&) {
-    return fail(ErrorCode::config, fmt::format("{}:1:1: not valid JSON: a number is too large", file));
-  }
-}
-
-// Returns the UTF-16 code unit that four hexadecimal digits denote, or -1.
-int code_unit(std::string_view digits) {
-  const auto bytes = from_hex(digits);
-  return bytes ? static_cast<unsigned char>((*bytes)[0]) << 8 | static_cast<unsigned char>((*bytes)[1]) : -1;
-}
-
-// Rewrites each JSON surrogate pair (two \u escapes) as one \U escape, because YAML has no surrogate pairs.
-std::string join_surrogates(std::string_view text) {
-  std::string out;
-  out.reserve(text.size());
-  for (size_t pos = 0; pos < text.size();) {
-    if (text[pos] == '\\' && pos + 12 <= text.size() && text[pos + 1] == 'u' && text.substr(pos + 6, 2) == "\\u") {
-      const int high = code_unit(text.substr(pos + 2, 4));
-      const int low = code_unit(text.substr(pos + 8, 4));
-      if (high >= 0xD800 && high < 0xDC00 && low >= 0xDC00 && low < 0xE000) {
-        out += fmt::format("\\U{:08x}", 0x10000 + ((high - 0xD800) << 10) + (low - 0xDC00));
-        pos += 12;
-        continue;
-      }
-    }
-    // Copy any other escape as a whole, so that the second backslash of an escaped backslash does not start an escape.
-    const size_t step = text[pos] == '\\' && pos + 1 < text.size() ? 2 : 1;
-    out += text.substr(pos, step);
-    pos += step;
-  }
-  return out;
-}
-
 }  // namespace
 
 const Node* Node::find(std::string_view key) const {
@@ -192,7 +137,7 @@ bool is_json_document(std::string_view text) {
   return first != std::string_view::npos && text[first] == '{';
 }
 
-Result<Node> parse_document(std::string_view text, std::string_view file) {
+Result<void> check_config_text(std::string_view text, std::string_view file) {
   if (text.size() > kMaxConfigBytes) {
     return fail(ErrorCode::config,
                 fmt::format("{}: larger than {} bytes; not a configuration file", file, kMaxConfigBytes));
@@ -200,12 +145,13 @@ Result<Node> parse_document(std::string_view text, std::string_view file) {
   if (text.find('\0') != std::string_view::npos) {
     return fail(ErrorCode::config, fmt::format("{}: contains a NUL byte; not a configuration file", file));
   }
-  const bool is_json = is_json_document(text);
-  if (is_json) {
-    if (auto valid = check_json(text, file); !valid) return std::unexpected(valid.error());
-  }
+  return {};
+}
+
+Result<Node> parse_document(std::string_view text, std::string_view file) {
+  if (auto plausible = check_config_text(text, file); !plausible) return std::unexpected(plausible.error());
   try {
-    const std::string yaml = is_json ? join_surrogates(text) : std::string(text);
+    const std::string yaml(text);
     if (const int line = second_document_line(yaml); line > 0) {
       return fail(ErrorCode::config, fmt::format("{}:{}: a second document begins; one is expected", file, line));
     }
@@ -215,8 +161,7 @@ Result<Node> parse_document(std::string_view text, std::string_view file) {
     const int line = e.mark.is_null() ? 1 : e.mark.line + 1;
     const int column = e.mark.is_null() ? 1 : e.mark.column + 1;
     const std::string reason = e.msg.substr(0, e.msg.find(": "));  // the rest quotes the file
-    return fail(ErrorCode::config,
-                fmt::format("{}:{}:{}: not valid {}: {}", file, line, column, is_json ? "JSON" : "YAML", reason));
+    return fail(ErrorCode::config, fmt::format("{}:{}:{}: not valid YAML: {}", file, line, column, reason));
   }
 }
 

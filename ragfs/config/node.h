@@ -1,6 +1,6 @@
-// Node: a parsed YAML or JSON document in which every value has its line number, for error messages.
+// Node: a parsed YAML document in which every value has its line number, for error messages.
 //
-// JSON is parsed as a subset of YAML. A document is limited to 1 MiB of text, 100,000 values and 64 levels.
+// A document is limited to 1 MiB of text, 100,000 values and 64 levels.
 // Thread safety: value types and pure functions.
 #pragma once
 
@@ -13,17 +13,16 @@
 namespace ragfs {
 
 inline constexpr size_t kMaxConfigBytes = 1 << 20;
+inline constexpr int kMaxConfigDepth = 64;
 
 struct NodeEntry;
 
 struct Node {
   enum class Kind : uint8_t { null, scalar, sequence, map };
   Kind kind = Kind::null;
-  std::string text;     // of a scalar
-  bool quoted = false;  // a quoted scalar is a string even if it looks like a number
-  int line = 0;         // 1-based
-  // The key's path in OpenViking's ov.conf if translate_ov_conf() moved the value to another key; otherwise "".
-  std::string origin;
+  std::string text;                // of a scalar
+  bool quoted = false;             // a quoted scalar is a string even if it looks like a number
+  int line = 0;                    // 1-based
   std::vector<Node> items;         // of a sequence
   std::vector<NodeEntry> entries;  // of a map, in the order of the file; keys are unique
 
@@ -41,6 +40,9 @@ struct NodeEntry {
 
 // A document that starts with '{' is JSON; any other is YAML.
 bool is_json_document(std::string_view text);
+
+// Errors: config if the text is too large or contains a NUL byte.
+Result<void> check_config_text(std::string_view text, std::string_view file);
 
 // Errors: config ("FILE:LINE:COLUMN: ...") for a syntax error, a duplicate key, or a document that exceeds the limits.
 Result<Node> parse_document(std::string_view text, std::string_view file);

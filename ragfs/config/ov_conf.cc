@@ -4,433 +4,407 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <charconv>
-#include <cstdlib>
+#include <cmath>
 #include <filesystem>
-#include <nlohmann/json.hpp>
+#include <map>
 #include <utility>
 
-#include "ragfs/config/limits.h"
+#include "ragfs/config/field_text.h"
+#include "ragfs/config/fields.h"
+#include "ragfs/config/json_document.h"
+#include "ragfs/config/section_parser.h"
+#include "ragfs/config/unused_keys.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
 namespace {
 
+using KeyNames = std::vector<std::string>;
+
+// OpenViking's defaults.
+constexpr const char* kOvServiceName = "openviking-server";
+constexpr int64_t kOvTtlSeconds = 3600;
+
 // Resolves `path` as OpenViking does: relative to the working directory, not to the configuration file.
 std::string workspace_path(const std::string& path) {
   std::error_code error;
-  const std::string anchor_file = (std::filesystem::current_path(error) / "ov.conf").string();
-  return resolve_host_path(path, anchor_file);
+  return resolve_host_path(path, (std::filesystem::current_path(error) / "ov.conf").string());
 }
 
-Node scalar(std::string text, int line, std::string origin) {
+// The entries of a section are omitted, because no single field accepts one.
+Node node_of(const nlohmann::json& value, int line) {
   Node node;
-  node.kind = Node::Kind::scalar;
-  node.text = std::move(text);
   node.line = line;
-  node.origin = std::move(origin);
+  if (value.is_object()) {
+    node.kind = Node::Kind::map;
+  } else if (value.is_array()) {
+    node.kind = Node::Kind::sequence;
+    for (const nlohmann::json& item : value) node.items.push_back(node_of(item, line));
+  } else if (!value.is_null()) {
+    node.kind = Node::Kind::scalar;
+    node.quoted = value.is_string();
+    node.text = value.is_string() ? value.get<std::string>() : value.dump();
+  }
   return node;
 }
 
-Node empty_section(int line) {
-  Node node;
-  node.kind = Node::Kind::map;
-  node.line = line;
-  return node;
+// Returns the full keys of the entries of `section` that are not in `known`.
+KeyNames other_keys(const JsonDocument& conf, const std::string& section, const KeyNames& known) {
+  KeyNames keys;
+  if (!conf.at(section).is_object()) return keys;
+  for (const auto& entry : conf.at(section).items()) {
+    if (std::ranges::count(known, entry.key()) == 0) keys.push_back(key_path_in(section, entry.key()));
+  }
+  return keys;
 }
 
-void put(Node& section, const std::string& key, Node value) {
-  const int line = value.line;
-  section.entries.push_back({key, line, std::move(value)});
+bool uses_ov_provider(const JsonDocument& conf) {
+  return conf.at("storage.agfs.cachefs.backend") == "cache" || conf.at("storage.agfs.queuefs.backend") == "cache" ||
+         conf.at("storage.agfs.pathlock.provider") == "cache";
 }
 
-const Node* find_key(const Node* section, std::string_view key) {
-  return section == nullptr ? nullptr : section->find(key);
-}
-
-const Node* find_non_null(const Node* section, std::string_view key) {
-  const Node* node = find_key(section, key);
-  return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
-}
-
-bool has_text(const Node* section, std::string_view key, std::string_view text) {
-  const Node* node = find_key(section, key);
-  return node != nullptr && node->text == text;
-}
-
-// Each translate_*() method returns one section of the RAGFS document.
-class Translator {
+// Reads single values with OpenViking's conversions. An invalid value is reported, and then treated as absent.
+class OvValues {
  public:
-  Translator(const Node& root, ParseReport& report) : root_(root), report_(report) {}
-
-  Node run() {
-    const Node* storage = root_.find("storage");
-    agfs_ = find_key(storage, "agfs");
-    if (const Node* service = root_.find("service_name"); service != nullptr && !is_string(*service)) {
-      error(*service, "service_name", fmt::format("{} is not allowed; a string is expected", service->describe()));
-    }
-    if (const Node* mounts = find_key(agfs_, "mounts"); mounts != nullptr) {
-      error(*mounts, "storage.agfs.mounts",
-            "is valid only in a RAGFS configuration file, which is YAML and must not begin with '{'");
-    }
-    report_unused();
-    Node agfs = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
-    Node mounts;
-    mounts.kind = Node::Kind::sequence;
-    mounts.line = agfs.line;
-    mounts.items.push_back(translate_mount(storage));
-    put(agfs, "mounts", std::move(mounts));
-    Node cache_out = translate_cache();
-    put(agfs, "encryption", translate_encryption());
-    put(agfs, "pathlock", translate_pathlock(cache_out));
-    put(agfs, "cache", std::move(cache_out));
-    Node storage_out = empty_section(root_.line);
-    put(storage_out, "agfs", std::move(agfs));
-    Node out = empty_section(root_.line);
-    put(out, "storage", std::move(storage_out));
-    put(out, "log", translate_log());
-    return out;
+  // `config` must already have its final number of mounts.
+  OvValues(const JsonDocument& conf, Config& config, ParseReport& report) : conf_(conf), report_(report) {
+    visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
+      members_[path] = {&field, field.address(const_cast<void*>(owner))};
+    });
   }
 
- private:
-  static bool is_string(const Node& node) { return node.kind == Node::Kind::scalar && node.quoted; }
-
-  void error(const Node& node, const std::string& field, std::string_view message) {
-    report_.add_error(node.line, field, message);
+  void error(const std::string& key, std::string_view message) { report_.add_error(conf_.line(key), key, message); }
+  void reject(const std::string& key, std::string_view expected) {
+    error(key, fmt::format("{} is not allowed; {} is expected", node(key).describe(), expected));
+  }
+  // Makes later messages about the RAGFS key `path` name `key` instead.
+  void record_place(const std::string& key, const std::string& path) {
+    if (!conf_.file().empty()) report_.places[path] = {conf_.line(key), key};
   }
 
-  // For a setting that the Python module honours, but the ragfs command does not.
-  void warn_for_command(int line, const std::string& field, std::string_view message) {
-    report_.add_warning(line, field, message);
-    report_.command_warnings.push_back(report_.warnings.back());
+  std::string text(const std::string& key, const std::string& fallback = "") {
+    if (conf_.at(key).is_string()) return conf_.at(key).get<std::string>();
+    if (conf_.has(key)) reject(key, "a string");
+    return fallback;
   }
 
-  // Reports the keys in storage.agfs that are not translated. A timeout of 10, the default, is not reported.
-  void report_unused() {
-    if (const Node* backups = find_non_null(agfs_, "backups")) {
-      error(*backups, "storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
-    }
-    for (const std::string key : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
-                                  "use_ssl", "lib_path", "redirects"}) {
-      const Node* node = find_non_null(agfs_, key);
-      if (node == nullptr || (key == "timeout" && node->text == "10")) continue;
-      report_.add_warning(node->line, "storage.agfs." + key, "has no effect and is ignored; remove it");
-    }
-    const Node* bucket = find_key(find_key(agfs_, "s3"), "bucket");
-    const Node* backend = find_key(agfs_, "backend");
-    if (bucket != nullptr && is_string(*bucket) && (backend == nullptr || backend->text != "s3")) {
-      report_.add_warning(bucket->line, "storage.agfs.s3", "has no effect unless storage.agfs.backend is \"s3\"");
-    }
-  }
-
-  // Returns the node's value if it is in `allowed`, or `default_value` if it is absent. Otherwise reports an error and
-  // returns "".
-  std::string read_choice(const Node* node, const std::string& field, const std::vector<std::string>& allowed,
-                          const std::string& default_value) {
-    if (node == nullptr || node->kind == Node::Kind::null) return default_value;
-    if (is_string(*node) && std::ranges::count(allowed, node->text) > 0) return node->text;
-    const std::string suggestion = nearest_word(node->text, allowed);
-    error(*node, field,
-          fmt::format("{} is not allowed; one of {} is expected{}", node->describe(), fmt::join(allowed, ", "),
-                      suggestion.empty() ? "" : fmt::format("; did you mean \"{}\"?", suggestion)));
+  // Unlike text(), never quotes the value.
+  std::string secret(const std::string& key) {
+    if (conf_.at(key).is_string() || !conf_.has(key)) return text(key);
+    error(key, "must be a string");
     return "";
   }
 
-  // Reports an error and returns false if the value is not a boolean for OpenViking.
-  bool read_boolean(const Node& node, const std::string& field) {
-    const std::optional<bool> value = parse_ov_boolean(node.text);
-    if (!value) error(node, field, fmt::format("{} is not allowed; true or false is expected", node.describe()));
-    return value.value_or(false);
+  bool boolean(const std::string& key, bool fallback) {
+    const std::optional<bool> value = parse_ov_boolean(node(key).text);
+    if (!value && conf_.has(key)) reject(key, "true or false");
+    return value.value_or(fallback);
   }
 
-  // Builds OpenViking's storage mount, "/local". With the local backend, its files are in `<workspace>/viking`.
-  Node translate_mount(const Node* storage) {
-    Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
-    put(out, "path", scalar("/local", out.line, ""));
-    const Node* cachefs = find_key(agfs_, "cachefs");
-    if (has_text(cachefs, "backend", "cache") && has_text(cachefs, "traversal_mode", "cached_traversal")) {
-      put(out, "cached_grep", scalar("true", cachefs->line, "storage.agfs.cachefs.traversal_mode"));
-    }
-    const std::string backend =
-        read_choice(find_key(agfs_, "backend"), "storage.agfs.backend", {"local", "memory", "s3"}, "local");
-    if (backend == "s3") {
-      put(out, "type", scalar("s3fs", out.line, "storage.agfs.backend"));
-      put(out, "s3", translate_s3());
-      return out;
-    }
-    put(out, "type", scalar(backend == "memory" ? "memfs" : "localfs", out.line, "storage.agfs.backend"));
-    if (backend == "memory") return out;
-    const Node* path = find_key(storage, "workspace");
-    const std::string origin = "storage.workspace";
-    if (path != nullptr && path->kind != Node::Kind::null && !is_string(*path)) {
-      error(*path, origin, fmt::format("{} is not allowed; a directory is expected", path->describe()));
-      path = nullptr;
-    }
-    const std::string workspace = path != nullptr && is_string(*path) ? path->text : "./data";
-    put(out, "local_dir",
-        scalar(workspace_path(workspace) + "/viking", path == nullptr ? out.line : path->line, origin));
-    return out;
+  // The first of `allowed` is the default.
+  std::string choice(const std::string& key, const KeyNames& allowed) {
+    std::string value = allowed.front();
+    if (conf_.has(key)) parse_field(Field().one_of(allowed), node(key), key, &value, report_);
+    return value;
   }
 
-  // Maps OpenViking's S3 keys to those of an s3fs mount. The secret is left to add_ov_conf_secrets().
-  Node translate_s3() {
-    const Node* source = find_key(agfs_, "s3");
-    Node out = empty_section(source == nullptr ? agfs_->line : source->line);
-    // Without a source section, the loop runs over `out`, which is still empty.
-    for (const NodeEntry& entry : source == nullptr ? out.entries : source->entries) {
-      const std::string origin = "storage.agfs.s3." + entry.key;
-      if (entry.value.kind == Node::Kind::null || entry.key == "secret_key") continue;
-      Node value = entry.value;
-      value.origin = origin;
-      if (entry.key == "access_key") {
-        put(out, "access_key_id", std::move(value));
-        // Validation requires a source for the secret. The variable is read only if ov.conf has no secret_key.
-        put(out, "secret_access_key_env", scalar("AWS_SECRET_ACCESS_KEY", entry.line, "storage.agfs.s3.secret_key"));
-      } else if (entry.key == "use_ssl") {
-        put(out, "disable_ssl", scalar(read_boolean(value, origin) ? "false" : "true", entry.line, origin));
-      } else if (entry.key == "use_path_style" || entry.key == "disable_batch_delete" ||
-                 entry.key == "auto_detect_content_type") {
-        put(out, entry.key, scalar(read_boolean(value, origin) ? "true" : "false", entry.line, origin));
-      } else {
-        put(out, entry.key, std::move(value));
-      }
+  // Stores the value of `key`, if it has one, in the field with the RAGFS key `path`.
+  void copy(const std::string& key, const std::string& path) {
+    if (!conf_.has(key)) return;
+    const auto [field, member] = members_.at(path);
+    record_place(key, path);
+    Node value = node(key);
+    if (field->kind == FieldKind::boolean) value.text = boolean(key, false) ? "true" : "false";
+    value.quoted = false;  // a number may be a string, such as "${PORT}"
+    // OpenViking has no upper limits, so a larger size or time is no error. A database number must not change.
+    const double number = conf_.at(key).is_number() ? conf_.at(key).get<double>() : 0;
+    if (number > field->max && std::isfinite(number) && field->name != "db") {
+      const std::string limit = fmt::format("{:.0f}", field->max);
+      report_.add_warning(value.line, key, fmt::format("is reduced from {} to the limit of {}", value.text, limit));
+      value.text = limit;
     }
-    return out;
+    parse_field(*field, value, key, member, report_);
   }
 
-  Node translate_cache() {
-    if (const Node* legacy = find_key(agfs_, "cache"); legacy != nullptr) {
-      error(*legacy, "storage.agfs.cache",
-            "was replaced in OpenViking 0.5: use cache.provider, cache.params and storage.agfs.cachefs.backend "
-            "\"cache\"");
-    }
-    const Node* cachefs = find_key(agfs_, "cachefs");
-    const Node* backend = find_key(cachefs, "backend");
-    const bool enabled = read_choice(backend, "storage.agfs.cachefs.backend", {"local", "cache"}, "local") == "cache";
-    // Without OpenViking's provider, files are cached in the embedded one.
-    Node out = empty_section(cachefs == nullptr ? root_.line : cachefs->line);
-    const Node* name_space = find_key(cachefs, "namespace");
-    std::string name_space_origin = "storage.agfs.cachefs.namespace";
-    if (name_space == nullptr) {
-      name_space = root_.find("service_name");
-      name_space_origin = "service_name";
-    }
-    if (name_space != nullptr && is_string(*name_space) && !name_space->text.empty()) {
-      put(out, "namespace", scalar(name_space->text, name_space->line, name_space_origin));
-    } else {
-      put(out, "namespace", scalar(kOpenVikingServiceName, out.line, name_space_origin));
-    }
-    if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
-    if (enabled) add_provider(out);
-    // Warn about a `cache` section that neither files, queues nor locks use.
-    if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
-      if (!has_text(find_key(agfs_, "queuefs"), "backend", "cache") &&
-          !has_text(find_key(agfs_, "pathlock"), "provider", "cache")) {
-        report_.add_warning(unused->line, "cache", "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
-      }
-    }
-    return out;
-  }
+ private:
+  Node node(const std::string& key) const { return node_of(conf_.at(key), conf_.line(key)); }
 
-  // Replaces each bypass prefix "/p" in `list` with "/p" and "/local/p". OpenViking matches a prefix relative to the
-  // mount, while RAGFS matches absolute paths. The Python module accepts both forms, so the ragfs command does too.
-  static void add_mount_point(Node& list) {
-    std::vector<std::string> prefixes;
-    for (const Node& item : std::exchange(list.items, {})) prefixes.push_back(item.text);
-    for (const std::string& prefix : normalize_bypass_prefixes(prefixes)) {
-      list.items.push_back(scalar(prefix, list.line, ""));
-      if (prefix != "/") list.items.push_back(scalar("/local" + prefix, list.line, ""));
-    }
-  }
-
-  // OpenViking has no upper limits. The Python module reduces a larger value, so it is no error here either.
-  void reduce_to_limit(Node& value, int64_t limit) {
-    int64_t number = 0;
-    const char* const end = value.text.data() + value.text.size();
-    if (std::from_chars(value.text.data(), end, number).ptr != end || number <= limit) return;
-    report_.add_warning(value.line, value.origin, fmt::format("is reduced from {} to the limit of {}", number, limit));
-    value.text = std::to_string(limit);
-  }
-
-  void add_cachefs_keys(const Node& cachefs, Node& out) {
-    for (const NodeEntry& entry : cachefs.entries) {
-      const std::string origin = "storage.agfs.cachefs." + entry.key;
-      if (entry.key == "max_file_size_bytes" || entry.key == "bypass_prefixes") {
-        Node value = entry.value;
-        value.origin = origin;
-        if (entry.key == "max_file_size_bytes") reduce_to_limit(value, kMaxCachedFileBytes);
-        if (entry.key == "bypass_prefixes" && std::ranges::all_of(value.items, is_string)) add_mount_point(value);
-        put(out, entry.key, std::move(value));
-      } else if (entry.key == "traversal_mode") {
-        read_choice(&entry.value, origin, {"backend", "cached_traversal"}, "backend");
-      } else if (entry.key != "backend" && entry.key != "namespace") {
-        report_.add_warning(entry.line, origin, "is unknown and is ignored");
-      }
-    }
-  }
-
-  void add_provider(Node& out) {
-    const Node* cache = root_.find("cache");
-    if (cache == nullptr || cache->kind != Node::Kind::map) {
-      return error(cache == nullptr ? root_ : *cache, "cache",
-                   "is missing; storage.agfs.cachefs.backend \"cache\" needs cache.provider");
-    }
-    for (const NodeEntry& entry : cache->entries) {
-      if (entry.key != "provider" && entry.key != "params") {
-        report_.add_warning(entry.line, "cache." + entry.key, "is unknown and is ignored");
-      }
-    }
-    const Node* name = cache->find("provider");
-    if (name == nullptr) return error(*cache, "cache.provider", "is missing; embedded or redis is expected");
-    const std::string provider = read_choice(
-        name, "cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"}, "embedded");
-    if (provider.empty()) return;
-    if (provider == "memory") report_.add_warning(name->line, "cache.provider", "memory is treated as embedded");
-    const std::string provider_name = provider == "memory" ? "embedded" : provider;
-    put(out, "provider", scalar(provider_name, name->line, "cache.provider"));
-    const Node* params = cache->find("params");
-    Node section = empty_section(params == nullptr ? cache->line : params->line);
-    bool ttl_given = false;
-    for (const NodeEntry& entry : params == nullptr ? section.entries : params->entries) {
-      // add_ov_conf_secrets() reads these.
-      if (provider == "dynamic" && entry.key != "library") continue;
-      if (provider == "redis" && (entry.key == "password" || entry.key == "sentinel_password")) continue;
-      if (entry.value.kind == Node::Kind::null) continue;
-      Node value = entry.value;
-      value.origin = "cache.params." + entry.key;
-      if (provider == "dynamic" && !value.text.starts_with('/')) error(value, value.origin, "must be an absolute path");
-      if (provider == "redis") {
-        if (entry.key == "pool_size") reduce_to_limit(value, kMaxRedisPoolSize);
-        if (entry.key == "connect_timeout_ms" || entry.key == "command_timeout_ms") {
-          reduce_to_limit(value, kMaxProviderTimeoutMs);
-        }
-        if (entry.key == "default_ttl_seconds") reduce_to_limit(value, kMaxCacheTtlSeconds);
-      }
-      ttl_given = ttl_given || entry.key == "default_ttl_seconds";
-      // In RAGFS, the TTL, the concurrency and the timeout belong to the `cache` section, not to the provider's.
-      if (entry.key == "default_ttl_seconds" || entry.key == "sdk_concurrency") {
-        put(out, entry.key, std::move(value));
-      } else if (entry.key == "command_timeout_ms" || entry.key == "operation_timeout_ms") {
-        put(out, "operation_timeout_ms", std::move(value));
-      } else {
-        put(section, entry.key, std::move(value));
-      }
-    }
-    if ((provider == "redis" || provider == "dynamic") && !ttl_given) {
-      put(out, "default_ttl_seconds",
-          scalar(std::to_string(kOpenVikingTtlSeconds), section.line, "cache.params.default_ttl_seconds"));
-    }
-    put(out, provider_name, std::move(section));
-  }
-
-  Node translate_encryption() {
-    const Node* source = root_.find("encryption");
-    Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* enabled = find_non_null(source, "enabled");
-    if (enabled == nullptr || !read_boolean(*enabled, "encryption.enabled")) return out;
-    const std::string provider =
-        read_choice(find_key(source, "provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
-    if (provider != "local") return out;  // add_ov_conf_secrets() sets the key service
-    const Node* local = find_key(source, "local");
-    const Node* file = find_key(local, "key_file");
-    const std::string origin = "encryption.local.key_file";
-    if (file != nullptr && !is_string(*file)) {
-      error(*file, origin, fmt::format("{} is not allowed; a file is expected", file->describe()));
-    }
-    put(out, "root_key_file",
-        file == nullptr ? scalar("~/.openviking/master.key", out.line, origin)
-                        : scalar(workspace_path(file->text), file->line, origin));
-    return out;
-  }
-
-  // If ov.conf names no lock provider, OpenViking uses lock files but the ragfs command keeps its default, `memory`.
-  // Locks in Redis may add a `redis` section to `cache_out`.
-  Node translate_pathlock(Node& cache_out) {
-    const Node* source = find_key(agfs_, "pathlock");
-    const std::string prefix = "storage.agfs.pathlock.";
-    Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* provider_node = find_non_null(source, "provider");
-    const std::string chosen =
-        read_choice(provider_node, prefix + "provider", {"filesystem", "memory", "cache"}, "memory");
-    const Node* backend = find_key(agfs_, "backend");
-    if (provider_node == nullptr && (backend == nullptr || backend->text != "memory")) {
-      warn_for_command(
-          root_.line, prefix + "provider",
-          "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
-          "OpenViking's default");
-    }
-    const bool is_shared = provider_node != nullptr && (chosen == "filesystem" || chosen == "cache");
-    if (is_shared) put(out, "provider", scalar(chosen, provider_node->line, prefix + "provider"));
-    for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
-      const Node* node = find_non_null(source, key);
-      if (node == nullptr && key == "lock_expire_secs") {  // its former name
-        node = find_non_null(find_key(root_.find("storage"), "transaction"), "lock_expire");
-      }
-      if (node == nullptr) continue;
-      if (is_shared && key == "lock_expire_secs") {
-        put(out, key, *node);
-      } else {
-        warn_for_command(node->line, prefix + key, "applies only to OpenViking's locks");
-      }
-    }
-    if (is_shared && chosen == "cache") add_redis_locks(*provider_node, out, cache_out);
-    return out;
-  }
-
-  // Adds the server and the service name under which OpenViking keeps its locks.
-  void add_redis_locks(const Node& provider_node, Node& pathlock_out, Node& cache_out) {
-    const Node* cache = root_.find("cache");
-    const Node* name = find_key(cache, "provider");
-    if (name == nullptr || name->text != "redis") {
-      return error(provider_node, "storage.agfs.pathlock.provider", "\"cache\" requires cache.provider \"redis\"");
-    }
-    const Node* service = root_.find("service_name");
-    const bool has_service = service != nullptr && is_string(*service) && !service->text.empty();
-    put(pathlock_out, "service_name",
-        scalar(has_service ? service->text : kOpenVikingServiceName, provider_node.line, "service_name"));
-    // The locks take their server from cache.redis, which translate_cache() omits if files are not cached.
-    if (cache_out.find("redis") != nullptr) return;
-    Node translated = empty_section(cache->line);
-    add_provider(translated);
-    if (const Node* redis = translated.find("redis")) put(cache_out, "redis", *redis);
-  }
-
-  Node translate_log() {
-    const Node* source = root_.find("log");
-    Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* level = find_key(source, "level");
-    if (level == nullptr || level->kind != Node::Kind::scalar) return out;
-    std::string level_name = level->text;
-    for (char& c : level_name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    if (level_name == "warning") level_name = "warn";
-    if (level_name == "trace") level_name = "debug";
-    if (level_name == "critical") level_name = "error";
-    put(out, "level", scalar(level_name, level->line, "log.level"));
-    return out;
-  }
-
-  const Node& root_;
+  const JsonDocument& conf_;
   ParseReport& report_;
-  const Node* agfs_ = nullptr;
+  std::map<std::string, std::pair<const Field*, void*>> members_;  // by RAGFS key
 };
+
+// Each read_*() method translates one section of ov.conf.
+class Translator {
+ public:
+  Translator(const JsonDocument& conf, OvSettings& out, ParseReport& report)
+      : conf_(conf), out_(out), cache_(out.config.cache), values_(conf, out.config, report) {}
+
+  void run(OvScope scope) {
+    for (const char* key : {"cache", "cache.params", "storage.agfs.cachefs", "storage.agfs.pathlock", "encryption"}) {
+      if (conf_.has(key) && !conf_.at(key).is_object()) return values_.error(key, "must be a section");
+    }
+    read_cachefs();
+    read_pathlock();
+    read_provider();
+    read_encryption();
+    if (scope == OvScope::module) return;
+    read_storage(out_.config.mounts.at(0));
+    read_log();
+  }
+
+ private:
+  void read_cachefs() {
+    if (conf_.has("storage.agfs.cache")) {
+      values_.error("storage.agfs.cache",
+                    "was replaced in OpenViking 0.5: use cache.provider, cache.params and "
+                    "storage.agfs.cachefs.backend \"cache\"");
+    }
+    cache_.name_space = values_.text("service_name");
+    if (cache_.name_space.empty()) cache_.name_space = kOvServiceName;
+    values_.record_place("storage.agfs.cache", "storage.agfs.cache");  // every ov.conf selects a cache (overlay.h)
+    values_.record_place("service_name", "storage.agfs.cache.namespace");
+    const std::string section = "storage.agfs.cachefs.";
+    out_.files_use_provider = values_.choice(section + "backend", {"local", "cache"}) == "cache";
+    out_.cached_traversal = values_.choice(section + "traversal_mode", {"backend", "cached_traversal"}) != "backend";
+    values_.copy(section + "max_file_size_bytes", "storage.agfs.cache.max_file_size_bytes");
+    const nlohmann::json& prefixes = conf_.at(section + "bypass_prefixes");
+    if (prefixes.is_null()) return;
+    if (!prefixes.is_array() || !std::ranges::all_of(prefixes, &nlohmann::json::is_string)) {
+      return values_.reject(section + "bypass_prefixes", "a list of strings");
+    }
+    for (const nlohmann::json& prefix : prefixes) {
+      // A malformed prefix cannot match any path.
+      if (const auto path = Path::parse("/" + prefix.get<std::string>()))
+        cache_.bypass_prefixes.push_back(path->text());
+    }
+  }
+
+  void read_pathlock() {
+    const std::string section = "storage.agfs.pathlock.";
+    PathLockConfig& pathlock = out_.config.pathlock;
+    pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache"});
+    const std::string expire = section + "lock_expire_secs";
+    values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
+    values_.copy(section + "lock_timeout_secs", section + "lock_timeout_secs");
+    if (pathlock.provider != "cache") return;
+    pathlock.service_name = cache_.name_space;
+    if (conf_.at("cache.provider") != "redis") {
+      values_.error(section + "provider", "\"cache\" requires cache.provider \"redis\"");
+    }
+  }
+
+  void read_provider() {
+    if (conf_.at("cache.provider") == "redis") read_redis();
+    if (!uses_ov_provider(conf_)) return;
+    if (!conf_.has("cache.provider")) {
+      return values_.error(conf_.has("cache") ? "cache.provider" : "cache",
+                           "is missing; the backend \"cache\" needs a cache.provider, such as redis");
+    }
+    cache_.provider =
+        values_.choice("cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "dynamic", "memory"});
+    if (cache_.provider == "memory") cache_.provider = "embedded";
+    values_.record_place("cache.provider", "storage.agfs.cache.provider");
+    if (cache_.provider == "dynamic") read_dynamic();
+  }
+
+  void read_redis() {
+    KeyNames names = {"mode",
+                      "endpoints",
+                      "username",
+                      "password_env",
+                      "master_name",
+                      "sentinel_username",
+                      "sentinel_password_env",
+                      "db",
+                      "pool_size",
+                      "connect_timeout_ms",
+                      "tls_insecure_skip_verify"};
+    if (uses_ov_provider(conf_)) {
+      values_.record_place("cache.params", "storage.agfs.cache.redis");
+      for (const std::string& name : names) values_.copy("cache.params." + name, "storage.agfs.cache.redis." + name);
+      cache_.redis.given_password = values_.secret("cache.params.password");
+      cache_.redis.given_sentinel_password = values_.secret("cache.params.sentinel_password");
+      cache_.default_ttl_seconds = kOvTtlSeconds;
+      values_.copy("cache.params.default_ttl_seconds", "storage.agfs.cache.default_ttl_seconds");
+      values_.copy("cache.params.command_timeout_ms", "storage.agfs.cache.operation_timeout_ms");
+    }
+    // OpenViking passes no other key to the module, even if RAGFS has one with that name.
+    names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
+    for (const std::string& key : other_keys(conf_, "cache.params", names)) {
+      values_.error(key, fmt::format("unknown key; valid keys: {}", fmt::join(names, ", ")));
+    }
+  }
+
+  void read_dynamic() {
+    const std::string key = "cache.params.library";
+    cache_.dynamic.library = values_.text(key);
+    if (cache_.dynamic.library.empty()) return values_.error(key, "is missing; provider dynamic needs its path");
+    if (!cache_.dynamic.library.starts_with('/')) return values_.error(key, "must be an absolute path");
+    nlohmann::json params = conf_.at("cache.params");
+    params.erase("library");
+    cache_.dynamic.given_params = params.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+    cache_.default_ttl_seconds = kOvTtlSeconds;
+  }
+
+  void read_encryption() {
+    if (!values_.boolean("encryption.enabled", false)) return;
+    EncryptionConfig& encryption = out_.config.encryption;
+    const std::string provider = values_.choice("encryption.provider", {"local", "vault", "volcengine_kms"});
+    if (provider != "local") {
+      encryption.key_service = provider;
+      return;
+    }
+    const std::string key = "encryption.local.key_file";
+    encryption.root_key_file = workspace_path(values_.text(key, "~/.openviking/master.key"));
+    values_.record_place(key, "storage.agfs.encryption.root_key_file");
+    if (encryption.root_key_file.empty()) values_.reject(key, "a file");  // no key would mean plaintext
+  }
+
+  // OpenViking mounts its storage at "/local". With the local backend, the files are in `<workspace>/viking`.
+  void read_storage(MountConfig& mount) {
+    if (conf_.has("storage.agfs.mounts")) {
+      values_.error("storage.agfs.mounts",
+                    "is valid only in a RAGFS configuration file, which is YAML and must not begin with '{'");
+    }
+    if (conf_.has("storage.agfs.backups")) {
+      values_.error("storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
+    }
+    mount.path = "/local";
+    if (out_.cached_traversal) mount.cached_grep = true;
+    // OpenViking matches a prefix relative to the mount. The module also matches it as an absolute path.
+    for (const std::string& prefix : std::exchange(cache_.bypass_prefixes, {})) {
+      cache_.bypass_prefixes.push_back(prefix);
+      if (prefix != "/") cache_.bypass_prefixes.push_back(mount.path + prefix);
+    }
+    const std::string backend = values_.choice("storage.agfs.backend", {"local", "memory", "s3"});
+    values_.record_place("storage.agfs.backend", "storage.agfs.mounts[0].type");
+    mount.type = backend == "memory" ? "memfs" : backend + "fs";
+    if (backend == "s3") read_s3(mount.s3);
+    if (backend != "local") return;
+    mount.local_dir = workspace_path(values_.text("storage.workspace", "./data")) + "/viking";
+    values_.record_place("storage.workspace", "storage.agfs.mounts[0].local_dir");
+  }
+
+  void read_s3(S3Section& s3) {
+    const std::string section = "storage.agfs.s3";
+    const std::string path = "storage.agfs.mounts[0].s3";
+    values_.record_place(section, path);
+    KeyNames names = {"bucket",
+                      "region",
+                      "endpoint",
+                      "prefix",
+                      "use_path_style",
+                      "directory_marker_mode",
+                      "disable_batch_delete",
+                      "normalize_encoding_chars",
+                      "auto_detect_content_type"};
+    for (const std::string& name : names) values_.copy(key_path_in(section, name), key_path_in(path, name));
+    s3.disable_ssl = !values_.boolean(section + ".use_ssl", true);
+    values_.record_place(section + ".use_ssl", path + ".disable_ssl");
+    s3.access_key_id = values_.text(section + ".access_key");
+    s3.given_secret_access_key = values_.secret(section + ".secret_key");
+    // Validation requires a source for the secret. The variable is read only if ov.conf has no secret_key.
+    if (!s3.access_key_id.empty()) s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";
+    names.insert(names.end(), {"use_ssl", "access_key", "secret_key"});
+    for (const std::string& key : other_keys(conf_, section, names)) {
+      values_.error(key, fmt::format("unknown key; valid keys: {}", fmt::join(names, ", ")));
+    }
+  }
+
+  void read_log() {
+    std::string& level = out_.config.log.level;
+    level = values_.text("log.level", level);
+    for (char& c : level) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    if (level == "warning") level = "warn";
+    if (level == "trace") level = "debug";
+    if (level == "critical") level = "error";
+    const KeyNames levels = {"debug", "info", "warn", "error", "off"};
+    if (std::ranges::count(levels, level) == 0) values_.reject("log.level", "one of DEBUG, INFO, WARNING, ERROR");
+  }
+
+  const JsonDocument& conf_;
+  OvSettings& out_;
+  CacheConfig& cache_;
+  OvValues values_;
+};
+
+// Moves OpenViking's provider from `config.cache`, where it was validated, to the places that use it.
+void assign_provider(OvSettings& settings) {
+  Config& config = settings.config;
+  CacheConfig provider = config.cache;
+  provider.enabled = settings.files_use_provider;
+  if (provider.provider == "redis" || provider.provider == "dynamic") settings.runtime = provider;
+  if (settings.files_use_provider) return;
+  config.cache = {.name_space = provider.name_space,
+                  .max_file_size_bytes = provider.max_file_size_bytes,
+                  .bypass_prefixes = provider.bypass_prefixes};
+  config.places.erase("storage.agfs.cache.redis");
+  if (provider.provider != "redis" || config.mounts.empty()) return;
+  // The command must use the same server as the module for its locks and for the invalidation log.
+  if (config.pathlock.provider == "cache") {
+    config.cache.redis = provider.redis;
+  } else if (config.mounts[0].type == "s3fs") {
+    config.cache.coordination.redis = provider.redis;
+  }
+}
 
 }  // namespace
 
-std::string expand_variables(std::string_view text) {
-  constexpr std::string_view kNameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
-  std::string out;
-  for (size_t dollar = text.find('$'); dollar != std::string_view::npos; dollar = text.find('$')) {
-    out += text.substr(0, dollar);
-    text.remove_prefix(dollar);
-    const bool has_braces = text.starts_with("${");
-    const size_t begin = has_braces ? 2 : 1;
-    const size_t end = std::min(text.find_first_not_of(kNameCharacters, begin), text.size());
-    const char* value = std::getenv(std::string(text.substr(begin, end - begin)).c_str());
-    if (has_braces && !text.substr(end).starts_with('}')) value = nullptr;
-    out += value == nullptr ? "$" : value;
-    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);  // begin - 1 is the length of the closing brace
+std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& conf, OvScope scope) {
+  OvSettings settings;
+  Config& config = settings.config;
+  config.mounts_come_later = scope == OvScope::module;
+  if (scope == OvScope::command) config.mounts.emplace_back();
+  ParseReport report;
+  config.source = report.file = conf.file();
+  Translator(conf, settings, report).run(scope);
+  if (!report.errors.empty()) {
+    return std::unexpected(OvConfError{report.first_error_key, fmt::format("{}", fmt::join(report.errors, "\n"))});
   }
-  return out += text;
+  config.places = std::move(report.places);
+  config.warnings = std::move(report.warnings);
+  if (const auto valid = config.validate(); !valid) return std::unexpected(OvConfError{"", valid.error().message});
+  // OpenViking accepts keys that other keys make ineffective. Its leases expire with every lock provider.
+  for (UnusedKey& key : find_unused_keys(config)) {
+    if (!key.path.ends_with(".lock_expire_secs")) config.warnings.push_back(std::move(key.message));
+  }
+  assign_provider(settings);
+  return settings;
+}
+
+std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
+  ParseReport report;
+  report.file = conf.file();
+  const auto warn_if = [&](bool condition, const std::string& key, std::string_view message) {
+    if (condition && !conf.at(key).empty()) report.add_warning(conf.line(key), key, message);
+  };
+  const auto warn_unless_known = [&](const std::string& section, const KeyNames& known) {
+    for (const std::string& key : other_keys(conf, section, known)) warn_if(true, key, "is unknown and is ignored");
+  };
+  const std::string agfs = "storage.agfs.";
+  warn_unless_known(agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"});
+  warn_unless_known(agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"});
+  warn_unless_known("cache", {"provider", "params"});
+  for (const std::string name : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
+                                 "use_ssl", "lib_path", "redirects"}) {
+    const bool is_default = name == "timeout" && conf.at(agfs + name) == 10;
+    warn_if(!is_default, agfs + name, "has no effect and is ignored; remove it");
+  }
+  warn_if(conf.has(agfs + "s3.bucket") && conf.at(agfs + "backend") != "s3", agfs + "s3",
+          "has no effect unless storage.agfs.backend is \"s3\"");
+  const nlohmann::json& provider = conf.at("cache.provider");
+  const bool is_used = uses_ov_provider(conf);
+  warn_if(!is_used, "cache", "has no effect unless storage.agfs.cachefs.backend is \"cache\"");
+  warn_if(is_used && provider == "memory", "cache.provider", "memory is treated as embedded");
+  warn_if(is_used && provider != "redis" && provider != "dynamic", "cache.params",
+          "has no effect and is ignored; move it to the file that RAGFS_CONFIG names");
+  const nlohmann::json& workers = conf.at("server.workers");
+  warn_if(workers.is_number() && workers > 1 && conf.at(agfs + "pathlock.provider") == "memory",
+          agfs + "pathlock.provider",
+          "with \"memory\", the workers do not wait for each other's locks and may lose updates; use \"filesystem\" "
+          "or \"cache\"");
+  return std::move(report.warnings);
 }
 
 std::optional<bool> parse_ov_boolean(std::string_view text) {
@@ -443,42 +417,6 @@ std::optional<bool> parse_ov_boolean(std::string_view text) {
     if (word == no) return false;
   }
   return std::nullopt;
-}
-
-Node translate_ov_conf(const Node& root, ParseReport& report) { return Translator(root, report).run(); }
-
-void add_ov_conf_secrets(std::string_view text, Config& config) {
-  using Pointer = nlohmann::json::json_pointer;
-  const auto file = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
-  const auto value_at = [&](const char* path) {
-    return file.contains(Pointer(path)) ? file[Pointer(path)] : nlohmann::json();
-  };
-  const auto text_at = [&](const char* path) {
-    const nlohmann::json value = value_at(path);
-    return value.is_string() ? value.get<std::string>() : std::string();
-  };
-  MountConfig& mount = config.mounts.at(0);
-  if (mount.type == "s3fs") mount.s3.given_secret_access_key = text_at("/storage/agfs/s3/secret_key");
-  if (text_at("/cache/provider") == "redis") {
-    config.cache.redis.given_password = text_at("/cache/params/password");
-    config.cache.redis.given_sentinel_password = text_at("/cache/params/sentinel_password");
-  }
-  if (nlohmann::json params = value_at("/cache/params"); config.cache.provider == "dynamic" && params.is_object()) {
-    params.erase("library");
-    config.cache.dynamic.given_params = params.dump();
-  }
-  const std::string key_provider = text_at("/encryption/provider");
-  const nlohmann::json enabled = value_at("/encryption/enabled");
-  const bool encrypts = parse_ov_boolean(enabled.is_string() ? enabled.get<std::string>() : enabled.dump()) == true;
-  if (encrypts && key_provider != "local") config.encryption.key_service = key_provider;
-}
-
-std::vector<std::string> normalize_bypass_prefixes(const std::vector<std::string>& prefixes) {
-  std::vector<std::string> paths;
-  for (const std::string& prefix : prefixes) {
-    if (const Result<Path> path = Path::parse("/" + prefix)) paths.push_back(path->text());
-  }
-  return paths;
 }
 
 }  // namespace ragfs

@@ -100,8 +100,10 @@ TEST(OvConf, TranslatesMemoryBackendAndEmbeddedCache) {
   ASSERT_TRUE(config) << config.error().message;
   EXPECT_EQ(config->mounts[0].type, "memfs");
   EXPECT_EQ(config->cache.provider, "embedded");
-  EXPECT_EQ(config->cache.name_space, "n");
-  EXPECT_EQ(config->cache.embedded.dram_bytes, 8u << 20);
+  // OpenViking passes neither key to the module, so the command must not use them either.
+  EXPECT_EQ(config->cache.name_space, "openviking-server");
+  EXPECT_EQ(config->cache.embedded.dram_bytes, 0u);
+  EXPECT_EQ(config->warnings.size(), 2u);
 }
 
 TEST(OvConf, TranslatesS3Backend) {
@@ -120,8 +122,7 @@ TEST(OvConf, TranslatesS3Backend) {
   EXPECT_FALSE(s3.use_path_style);
   EXPECT_EQ(s3.directory_marker_mode, "none");
   EXPECT_EQ(s3.given_secret_access_key, "SK");
-  ASSERT_EQ(config->warnings.size(), 1U);
-  EXPECT_NE(config->warnings[0].find("pathlock.provider: is not set"), std::string::npos);
+  EXPECT_TRUE(config->warnings.empty());
 }
 
 TEST(OvConf, ReadsBooleansAsOpenVikingDoes) {
@@ -151,7 +152,7 @@ TEST(OvConf, LockProviderIsUsed) {
   ASSERT_TRUE(files) << files.error().message;
   EXPECT_EQ(files->pathlock.provider, "filesystem");
   EXPECT_EQ(files->pathlock.lock_expire_secs, 5.0);
-  EXPECT_EQ(parse_config("{}", "ov.conf")->pathlock.provider, "memory");
+  EXPECT_EQ(parse_config("{}", "ov.conf")->pathlock.provider, "filesystem");
 
   const std::string locks = R"("storage": {"agfs": {"pathlock": {"provider": "cache"}}})";
   const auto redis = parse_config(
@@ -161,6 +162,16 @@ TEST(OvConf, LockProviderIsUsed) {
   EXPECT_EQ(redis->cache.redis.db, 3);
   EXPECT_EQ(redis->cache.provider, "embedded");
   EXPECT_NE(ov_conf_error("{" + locks + "}").find("requires cache.provider"), std::string::npos);
+}
+
+TEST(OvConf, RedisOfTheQueuesHoldsTheInvalidationLog) {
+  const auto config = parse_config(R"({"cache": {"provider": "redis", "params": {"db": 3}}, "storage": {"agfs": {
+      "backend": "s3", "s3": {"bucket": "b"}, "queuefs": {"backend": "cache"}}}})",
+                                   "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->cache.provider, "embedded");
+  ASSERT_NE(config->cache.coordination_redis(), nullptr);
+  EXPECT_EQ(config->cache.coordination_redis()->db, 3);
 }
 
 TEST(OvConf, IgnoresParamsUnlessFilesUseTheProvider) {

@@ -79,9 +79,7 @@ class ValueParser {
   explicit ValueParser(ParseReport& report) : report_(report) {}
 
   void parse(const Field& field, const Node& node, const std::string& path, void* target) {
-    // Messages name the key that the user wrote. It differs from `path` if the value was translated from OpenViking's
-    // configuration file, ov.conf.
-    path_ = node.origin.empty() ? path : node.origin;
+    path_ = path;
     if (node.kind == Node::Kind::null) {
       return error(node, fmt::format("has no value; {} is expected", allowed_text(field)));
     }
@@ -172,8 +170,8 @@ const Field* find_field(const Section& section, std::string_view name) {
   return nullptr;
 }
 
-void report_unknown_key(const Section& section, const NodeEntry& entry, const std::string& path, ParseReport& report) {
-  const std::string key_path = entry.value.origin.empty() ? path : entry.value.origin;
+void report_unknown_key(const Section& section, const NodeEntry& entry, const std::string& key_path,
+                        ParseReport& report) {
   for (const auto& [name, reason] : section.rejected_keys) {
     if (name == entry.key) return report.add_error(entry.line, key_path, reason);
   }
@@ -200,15 +198,20 @@ void parse_list_of_sections(const Field& field, const Node& node, const std::str
   }
 }
 
+std::string problem_text(std::string_view file, int line, std::string_view key, std::string_view message) {
+  return file.empty() ? fmt::format("{}: {}", key, message) : fmt::format("{}:{}: {}: {}", file, line, key, message);
+}
+
 }  // namespace
 
 void ParseReport::add_error(int line, const std::string& key, std::string_view message) {
-  if (errors.size() < kMaxReportedProblems) errors.push_back(fmt::format("{}:{}: {}: {}", file, line, key, message));
+  if (errors.empty()) first_error_key = key;
+  if (errors.size() < kMaxReportedProblems) errors.push_back(problem_text(file, line, key, message));
 }
 
 void ParseReport::add_warning(int line, const std::string& key, std::string_view message) {
   if (warnings.size() >= kMaxReportedProblems) return;
-  warnings.push_back(fmt::format("{}:{}: {}: {}", file, line, key, message));
+  warnings.push_back(problem_text(file, line, key, message));
 }
 
 std::string nearest_word(std::string_view word, const std::vector<std::string>& candidates) {
@@ -262,6 +265,10 @@ std::string resolve_host_path(const std::string& path, const std::string& file) 
   return text;
 }
 
+void parse_field(const Field& field, const Node& node, const std::string& key, void* member, ParseReport& report) {
+  ValueParser(report).parse(field, node, key, member);
+}
+
 void parse_section(const Section& section, const Node& node, const std::string& path, void* target,
                    ParseReport& report) {
   const std::string display_path = path.empty() ? "(top)" : path;
@@ -277,7 +284,7 @@ void parse_section(const Section& section, const Node& node, const std::string& 
     const std::string key_path =
         key_path_in(path, separator == std::string::npos ? entry.key : entry.key.substr(0, separator + 1) + "***");
     const Field* field = find_field(section, entry.key);
-    report.places[key_path] = {entry.line, entry.value.origin.empty() ? key_path : entry.value.origin};
+    report.places[key_path] = {entry.line, key_path};
     if (field == nullptr) {
       report_unknown_key(section, entry, key_path, report);
     } else if (field->kind == FieldKind::section) {
@@ -285,7 +292,7 @@ void parse_section(const Section& section, const Node& node, const std::string& 
     } else if (field->kind == FieldKind::section_list) {
       parse_list_of_sections(*field, entry.value, key_path, target, report);
     } else {
-      ValueParser(report).parse(*field, entry.value, key_path, field->address(target));
+      parse_field(*field, entry.value, key_path, field->address(target), report);
     }
   }
   for (const Field& field : section.fields) {

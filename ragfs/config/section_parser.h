@@ -17,11 +17,11 @@
 namespace ragfs {
 
 struct ParseReport {
-  std::string file;                 // for messages and for relative host paths
+  std::string file;                 // for messages and for relative host paths; may be empty
   std::vector<std::string> errors;  // at most kMaxReportedProblems
+  std::string first_error_key;
   std::vector<std::string> warnings;
-  std::vector<std::string> command_warnings;  // those of `warnings` that do not apply to the Python module
-  std::map<std::string, FieldPlace> places;   // the location of every key in the file
+  std::map<std::string, FieldPlace> places;  // the location of every key in the file
 
   void add_error(int line, const std::string& key, std::string_view message);
   void add_warning(int line, const std::string& key, std::string_view message);
@@ -32,6 +32,9 @@ inline constexpr size_t kMaxReportedProblems = 50;
 // `target` points to the struct that `section` describes. `path` is the section's key path, or "" for the top level.
 void parse_section(const Section& section, const Node& node, const std::string& path, void* target,
                    ParseReport& report);
+
+// Parses a value that is not a section into `member`, which has the field's type. Messages call the value `key`.
+void parse_field(const Field& field, const Node& node, const std::string& key, void* member, ParseReport& report);
 
 // Returns the candidate with the smallest edit distance to `word`, or "" if none is close enough to be a typo.
 std::string nearest_word(std::string_view word, const std::vector<std::string>& candidates);

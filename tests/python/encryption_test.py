@@ -87,6 +87,7 @@ with open(f"{root}/key", "w") as file:
     file.write(bytes(range(32)).hex())
 with open(f"{root}/ov.conf", "w") as file:
     file.write('{"encryption": {"enabled": true, "local": {"key_file": "key"}}}')
+os.chdir(root)  # as in OpenViking, a relative path starts at the working directory
 from_conf = ragfs_python.RAGFSBindingClient(f"{root}/ov.conf", config={"service_name": "s"})
 encrypted.unmount("/local")
 from_conf.mount("localfs", "/local", {"local_dir": f"{root}/encrypted"})

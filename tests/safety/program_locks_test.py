@@ -130,13 +130,16 @@ def test_lease_respects_the_lock_file_of_a_rename(tmp_path, request):
             peer.release(peer.acquire(f"{D}/f", "exact"))
 
 
-@pytest.mark.parametrize("pathlock", [{}, {"provider": "filesystem"}, {"provider": "cache"}, {"provider": "memory"}],
-                         ids=["default", "filesystem", "cache", "memory"])
-def test_ov_conf_without_a_provider_causes_a_warning(tmp_path, pathlock):
+def test_command_line_uses_the_default_locks_of_openviking(tmp_path, request):
     (tmp_path / "viking").mkdir()
     conf = tmp_path / "ov.conf"
-    conf.write_text(json.dumps({"cache": {"provider": "redis"},
-                                "storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
-    result = run(BUILD / "ragfs", "-c", conf, "config", "check")
-    assert result.returncode == 0, result.stderr
-    assert ("does not wait for OpenViking's locks" in result.stderr) == (not pathlock)
+    storage = {"workspace": str(tmp_path), "agfs": {"pathlock": {"lock_timeout_secs": 0}}}
+    conf.write_text(json.dumps({"storage": storage}))
+    write = [BUILD / "ragfs", "-c", conf, "write", f"{D}/f"]
+    with Setup("filesystem", request).peer("localfs", local_dir=str(tmp_path / "viking")) as peer:
+        peer.write(f"{D}/f", b"old")
+        lease = peer.acquire(D, "tree")
+        assert "lock acquire timed out" in run(*write).stderr
+        assert peer.read(f"{D}/f") == b"old"
+        peer.release(lease)
+        assert run(*write).returncode == 0

@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/config.h"
 #include "ragfs/durability.h"
 #include "ragfs/error.h"
 
@@ -29,15 +30,9 @@ struct QueueStatus {
   uint64_t processing = 0;
 };
 
-struct QueueConfig {
-  // The SQLite file; empty keeps the messages in memory.
-  std::string db_path;
-  // The unacknowledged messages of a consumer that has ended become pending again this long after their delivery.
-  int64_t recover_stale_secs = 0;
-  // A message that stays unacknowledged for this long is redelivered under a new ID, so that a late acknowledgement
-  // from the previous consumer has no effect. 0 disables the timeout.
-  int64_t visibility_timeout_secs = 0;
-  int64_t busy_timeout_ms = 5'000;       // maximum wait for the database's write lock
+// After visibility_timeout_sec, a message is redelivered under a new ID, so that a late acknowledgement from the
+// previous consumer has no effect.
+struct QueueConfig : QueueSection {
   uint64_t capacity_bytes = 1ULL << 30;  // in-memory store only; all messages and queues, with their overhead
 
   Durability durability = Durability::sync;  // of the database file

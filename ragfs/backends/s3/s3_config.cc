@@ -27,6 +27,10 @@ bool is_bucket_name(std::string_view name) {
 
 Result<void> S3Config::validate() const {
   constexpr uint64_t kMinPartBytes = 5ULL << 20;  // S3's minimum part size
+  if (directory_marker_mode != "none" && directory_marker_mode != "empty" && directory_marker_mode != "nonempty") {
+    return fail(ErrorCode::config,
+                fmt::format("invalid directory_marker_mode: {} (valid: none, empty, nonempty)", directory_marker_mode));
+  }
   if (bucket.empty()) return fail(ErrorCode::config, "'bucket' is required for S3FS");
   if (!is_bucket_name(bucket))
     return invalid_setting("bucket", address_has_credentials(bucket) ? "***" : bucket,
@@ -54,19 +58,13 @@ Result<void> S3Config::validate() const {
   return {};
 }
 
-Result<MarkerMode> parse_marker_mode(std::string_view text) {
-  if (text == "none") return MarkerMode::none;
-  if (text == "empty") return MarkerMode::empty;
-  if (text == "nonempty") return MarkerMode::nonempty;
-  return fail(ErrorCode::config, fmt::format("invalid directory_marker_mode: {} (valid: none, empty, nonempty)", text));
-}
-
 std::string identity_of(const S3Config& config, std::string_view base) {
   // The scheme and trailing slashes do not affect which objects a mount sees, so they are not part of the identity.
   std::string_view endpoint = config.endpoint;
   if (const size_t at = endpoint.find("://"); at != std::string_view::npos) endpoint.remove_prefix(at + 3);
   while (endpoint.ends_with('/')) endpoint.remove_suffix(1);
-  const std::set<char> encoded(config.encoded_chars.begin(), config.encoded_chars.end());  // never contains '/'
+  const std::set<char> encoded(config.normalize_encoding_chars.begin(),
+                               config.normalize_encoding_chars.end());  // never contains '/'
   return fmt::format("s3:{}|{}/{}{}", endpoint, config.bucket, base, std::string(encoded.begin(), encoded.end()));
 }
 

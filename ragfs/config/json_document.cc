@@ -1,0 +1,117 @@
+#include "ragfs/config/json_document.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <ranges>
+#include <sstream>
+#include <vector>
+
+#include "ragfs/config/node.h"
+
+namespace ragfs {
+namespace {
+
+// Unset variables stay unchanged.
+std::string expand_variables(std::string_view text) {
+  constexpr std::string_view kNameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
+  std::string out;
+  for (size_t dollar = text.find('$'); dollar != std::string_view::npos; dollar = text.find('$')) {
+    out += text.substr(0, dollar);
+    text.remove_prefix(dollar);
+    const bool has_braces = text.starts_with("${");
+    const size_t begin = has_braces ? 2 : 1;
+    const size_t end = std::min(text.find_first_not_of(kNameCharacters, begin), text.size());
+    const char* value = std::getenv(std::string(text.substr(begin, end - begin)).c_str());
+    if (has_braces && !text.substr(end).starts_with('}')) value = nullptr;
+    out += value == nullptr ? "$" : value;
+    text.remove_prefix(value == nullptr ? 1 : end + begin - 1);  // begin - 1 is the length of the closing brace
+  }
+  return out += text;
+}
+
+std::unexpected<Error> syntax_error(std::string_view text, std::string_view file,
+                                    const nlohmann::json::parse_error& error) {
+  const size_t offset = std::min(error.byte == 0 ? 0 : error.byte - 1, text.size());
+  const std::string_view before = text.substr(0, offset);
+  const auto line = std::ranges::count(before, '\n') + 1;
+  const size_t line_start = before.rfind('\n') + 1;  // 0 if there is no line break
+  // Drop the library's prefix "... at line L, column C: ", because the message below already has the position.
+  std::string_view reason = error.what();
+  if (const size_t colon = reason.find("column"); colon != std::string_view::npos) {
+    reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
+  }
+  reason = reason.substr(0, reason.find("; last read"));  // the rest quotes the file, which may hold secrets
+  return fail(ErrorCode::config,
+              fmt::format("{}:{}:{}: not valid JSON: {}", file, line, offset - line_start + 1, reason));
+}
+
+}  // namespace
+
+Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::string& file) {
+  constexpr size_t kMaxKeyBytes = 128;  // bounds `lines_`; no setting has a longer key
+  if (auto plausible = check_config_text(text, file); !plausible) return std::unexpected(plausible.error());
+  const std::string expanded = expand_variables(text);
+  std::istringstream input(expanded);
+  JsonDocument document;
+  document.file_ = file;
+  std::vector<std::string> prefixes;  // of the keys at each depth, such as "storage.agfs."
+  size_t position = 0;
+  int line = 1;
+  bool is_too_deep = false;
+  const auto record_line = [&](int depth, nlohmann::json::parse_event_t event, nlohmann::json& name) {
+    is_too_deep = is_too_deep || depth > kMaxConfigDepth;
+    if (event != nlohmann::json::parse_event_t::key || is_too_deep) return true;
+    for (const auto end = static_cast<size_t>(input.tellg()); position < end; ++position) {
+      if (expanded[position] == '\n') ++line;
+    }
+    prefixes.resize(static_cast<size_t>(depth), depth == 1 ? "" : "[].");
+    const std::string key = (prefixes.back() + name.get<std::string>()).substr(0, kMaxKeyBytes);
+    document.lines_[key] = line;
+    prefixes.push_back(key + ".");
+    return true;
+  };
+  try {
+    document.root_ = nlohmann::json::parse(input, record_line);
+  } catch (const nlohmann::json::parse_error& error) {
+    return syntax_error(expanded, file, error);
+  } catch (const nlohmann::json::exception&) {
+    return fail(ErrorCode::config, file + ":1:1: not valid JSON: a number is too large");
+  }
+  if (is_too_deep) {
+    return fail(ErrorCode::config, fmt::format("{}:{}: nested deeper than {} levels", file, line, kMaxConfigDepth));
+  }
+  if (!document.root_.is_object()) return fail(ErrorCode::config, file + ":1:1: a JSON object is expected");
+  return document;
+}
+
+const nlohmann::json& JsonDocument::at(std::string_view key) const {
+  static const nlohmann::json kAbsent;
+  const nlohmann::json* value = &root_;
+  for (const auto name : std::views::split(key, '.')) {
+    const auto found = value->find(std::string(name.begin(), name.end()));
+    if (found == value->end()) return kAbsent;
+    value = &*found;
+  }
+  return *value;
+}
+
+void JsonDocument::replace(std::string_view key, nlohmann::json value) {
+  nlohmann::json* target = &root_;
+  for (const auto name : std::views::split(key, '.')) {
+    if (!target->is_object()) *target = nlohmann::json::object();
+    target = &(*target)[std::string(name.begin(), name.end())];
+  }
+  *target = std::move(value);
+}
+
+int JsonDocument::line(std::string key) const {
+  while (!lines_.contains(key)) {
+    if (!key.contains('.')) return 1;
+    key.resize(key.rfind('.'));
+  }
+  return lines_.at(key);
+}
+
+}  // namespace ragfs
