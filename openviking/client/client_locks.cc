@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
 
@@ -72,10 +73,9 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
 
 ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std::vector<Target>& targets, ClientOp op,
                                                    bool make_parents) {
-  if (ctx.disable_auto_pathlock) return LeaseManager::Hold();
   std::vector<LockRequest> requests;
   for (const auto& [location, tree] : targets) {
-    if (location->mount.file_system->traits().control) continue;
+    if (!needs_automatic_lock(ctx, location->mount.file_system->traits(), location->path)) continue;
     requests.push_back({std::string(location->path.text()), tree, {}, make_parents});
   }
   if (requests.empty()) return LeaseManager::Hold();

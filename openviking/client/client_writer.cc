@@ -15,6 +15,7 @@
 
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/locks/automatic_locks.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -32,8 +33,10 @@ std::unexpected<ClientError> timeout_error(const Result<FileInfo>& info) {
   return std::unexpected(to_client_error(info.error(), "", ClientOp::stat));
 }
 
-// Whether an operation creates missing parent directories. Upstream creates none if automatic locks are disabled.
-bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
+// Upstream creates missing parent directories only for a path that it locks.
+bool creates_parents(const Context& ctx, const ResolvedPath& location) {
+  return needs_automatic_lock(ctx, location.mount.file_system->traits(), location.path);
+}
 
 // For creating a parent that the backend has reported as missing. The cache may not have noticed an outside removal.
 Context without_cache(Context ctx) {
@@ -46,8 +49,7 @@ Context without_cache(Context ctx) {
 template <typename Operation>
 auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& location, const Operation& operation) {
   auto result = operation();
-  if (result || !is_missing(result.error()) || !creates_parents(ctx)) return result;
-  if (location.mount.file_system->traits().control) return result;
+  if (result || !is_missing(result.error()) || !creates_parents(ctx, location)) return result;
   auto created = table_.ensure_parent_dirs(without_cache(ctx), location.path, kDefaultDirMode);
   if (!created) {
     result = std::unexpected(std::move(created.error()));
@@ -188,7 +190,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   auto removal = to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename);
   if (!removal) return std::unexpected(std::move(removal.error()));
   auto result = table_.rename(guard->bound(ctx), source.path, target.path);
-  if (!result && is_missing(result.error()) && source_info && creates_parents(ctx)) {
+  if (!result && is_missing(result.error()) && source_info && creates_parents(ctx, target)) {
     auto created = table_.ensure_parent_dirs(without_cache(ctx), target.path, kDefaultDirMode);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
     result = table_.rename(guard->bound(ctx), source.path, target.path);

@@ -3,15 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/fs/names.h"
+#include "ragfs/locks/automatic_locks.h"
 
 namespace ragfs {
 namespace {
-
-bool is_never_locked(const PathLockRequest& request) {
-  return is_internal_name(request.path.name()) || request.path.is_within(PathView::from_normal("/queue")) ||
-         request.path.is_within(PathView::from_normal("/serverinfo"));
-}
 
 // Whether a lock file could not be created because of its path. The other items of a batch may still be valid.
 bool is_lock_path_error(const Error& error) {
@@ -26,14 +21,16 @@ FlaggedResult<bool> unlocked_swap_result(Error error) {
 
 }  // namespace
 
-PathLockFileSystem::PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks,
+PathLockFileSystem::PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks,
                                        int64_t timeout_ms)
-    : FileSystemWrapper(std::move(inner)), locks_(std::move(locks)), timeout_ms_(timeout_ms) {}
+    : FileSystemWrapper(table), table_(std::move(table)), locks_(std::move(locks)), timeout_ms_(timeout_ms) {}
 
 Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
                                                   bool make_parents) {
-  if (ctx.disable_auto_pathlock) return PathLocks::Guard();
-  std::erase_if(requests, is_never_locked);
+  std::erase_if(requests, [&](const PathLockRequest& request) {
+    const Result<Mount> mount = table_->mount_of(request.path);
+    return !needs_automatic_lock(ctx, mount ? mount->file_system->traits() : traits(), request.path);
+  });
   if (requests.empty()) return PathLocks::Guard();
   if (ctx.lease_ref.empty()) {
     if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);

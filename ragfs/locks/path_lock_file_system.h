@@ -2,8 +2,8 @@
 //
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
 // its target. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with ctx.disable_auto_pathlock. A
-// call with ctx.lease_ref takes no lock either, but fails unless that lease covers its paths. The control backends
-// /queue and /serverinfo are never locked, nor are RAGFS's own files (is_internal_name() in fs/names.h).
+// call with ctx.lease_ref takes no lock either, but fails unless that lease covers its paths. automatic_locks.h
+// has the paths that are never locked.
 //
 // With pathlock.provider `filesystem`, each lock is also a lock file in the backend, so that other processes see it
 // (leases/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "ragfs/fs/file_system_wrapper.h"
+#include "ragfs/fs/mount_table.h"
 #include "ragfs/locks/path_locks.h"
 
 namespace ragfs {
@@ -24,7 +25,7 @@ namespace ragfs {
 class PathLockFileSystem final : public FileSystemWrapper {
  public:
   // `timeout_ms` is the maximum wait for a lock; 0 = a single attempt.
-  PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0);
+  PathLockFileSystem(std::shared_ptr<MountTable> table, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0);
 
   // In addition to the errors of the inner file system, these return those of PathLocks::hold() and
   // PathLocks::check_covers().
@@ -57,6 +58,7 @@ class PathLockFileSystem final : public FileSystemWrapper {
   Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
                                            bool make_parents);
 
+  const std::shared_ptr<MountTable> table_;  // the same object as inner_
   const std::shared_ptr<PathLocks> locks_;
   const int64_t timeout_ms_;
 };

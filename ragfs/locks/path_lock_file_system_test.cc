@@ -4,8 +4,11 @@
 
 #include <functional>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
+#include "ragfs/backends/queue/queue_backend.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/automatic_locks.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/fake_file_system.h"
 
 namespace ragfs {
@@ -13,6 +16,7 @@ namespace {
 
 class PathLockFileSystemTest : public ::testing::Test {
  protected:
+  void SetUp() override { ASSERT_TRUE(table->mount(at("/"), inner)); }
   static PathView at(std::string_view path) { return PathView::from_normal(path); }
   LeaseRef lease_on(std::string path, PathLockKind kind) {
     return locks->leases().acquire({{std::move(path), kind == PathLockKind::subtree, {}}}, 0, "").value();
@@ -22,7 +26,8 @@ class PathLockFileSystemTest : public ::testing::Test {
   Context ctx;
   std::shared_ptr<FakeFileSystem> inner = std::make_shared<FakeFileSystem>();
   std::shared_ptr<PathLocks> locks = std::make_shared<PathLocks>();
-  PathLockFileSystem fs{inner, locks};
+  std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
+  PathLockFileSystem fs{table, locks};
 };
 
 TEST_F(PathLockFileSystemTest, LeaseBlocksMutationsButNotReads) {
@@ -55,13 +60,22 @@ TEST_F(PathLockFileSystemTest, LeaseHolderMayWriteOnlyCoveredPaths) {
 }
 
 TEST_F(PathLockFileSystemTest, SkipsInternalFilesControlMountsAndDisabledCalls) {
-  inner->put("/queue/q/enqueue", "");
+  ASSERT_TRUE(table->mount(at("/jobs"), as_file_system(QueueBackend::open({})).value()));
+  ASSERT_TRUE(fs.mkdir(ctx, at("/jobs/q"), kDefaultDirMode));
   inner->put("/d/f", "x");
   const LeaseRef root = lease_on("/", PathLockKind::subtree);
-  EXPECT_TRUE(fs.write(ctx, at("/queue/q/enqueue"), "m", 0, WriteFlag::create));
-  EXPECT_TRUE(fs.write(ctx, at("/d/.path.ovlock"), "t", 0, WriteFlag::create));
+  EXPECT_TRUE(fs.write(ctx, at("/jobs/q/enqueue"), "m", 0, WriteFlag::create));
+  EXPECT_FALSE(needs_automatic_lock(ctx, inner->traits(), at("/d/.path.ovlock")));
   ctx.disable_auto_pathlock = true;
   EXPECT_TRUE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
+}
+
+TEST_F(PathLockFileSystemTest, LocksDirectoriesThatAreNamedLikeControlMounts) {
+  const LeaseRef root = lease_on("/", PathLockKind::subtree);
+  for (const char* path : {"/queue/f", "/serverinfo/f"}) {
+    inner->put(path, "x");
+    EXPECT_EQ(outcome(fs.truncate(ctx, at(path), 0)), "lock conflict: lock acquire timed out after 0ms");
+  }
 }
 
 TEST_F(PathLockFileSystemTest, RenameLocksSubtreeOfDirectoryAndExactPathOfFile) {
@@ -90,8 +104,7 @@ class ObservedRemoval final : public FileSystemWrapper {
 class AutomaticLockFilesTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    const std::shared_ptr<FileSystem> backend = MemFileSystem::open(MemConfig()).value();
-    ASSERT_TRUE(table->mount(at("/m"), std::make_shared<StatsFileSystem>(backend)));
+    ASSERT_TRUE(table->mount(at("/m"), std::make_shared<StatsFileSystem>(inner)));
     ASSERT_TRUE(fs.mkdir(ctx, at("/m/d"), kDefaultDirMode));
     ASSERT_TRUE(fs.write(ctx, at("/m/d/f"), "x", 0, WriteFlag::create));
   }
@@ -108,8 +121,9 @@ class AutomaticLockFilesTest : public ::testing::Test {
 
   Context ctx;
   std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
-  std::shared_ptr<ObservedRemoval> inner = std::make_shared<ObservedRemoval>(table);
-  PathLockFileSystem fs{inner, make_locks()};
+  std::shared_ptr<ObservedRemoval> inner =
+      std::make_shared<ObservedRemoval>(as_file_system(MemBackend::open(MemConfig())).value());
+  PathLockFileSystem fs{table, make_locks()};
 };
 
 TEST_F(AutomaticLockFilesTest, RemovalExcludesLeasesOfOtherProcessesUntilItReturns) {

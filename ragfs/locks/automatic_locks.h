@@ -1,0 +1,16 @@
+// needs_automatic_lock(): decides which paths a mutation locks, for PathLockFileSystem and for the Python module.
+// Thread-safety: a pure function.
+#pragma once
+
+#include "ragfs/file_system.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+
+// Returns whether a mutation of `path` must hold its lock, or a lease that covers it. `traits` are those of the path's
+// mount. The files of a control backend are commands, which the backend orders itself.
+inline bool needs_automatic_lock(const Context& ctx, const FileSystemTraits& traits, PathView path) {
+  return !ctx.disable_auto_pathlock && !traits.control && !is_lock_file_name(path.name());
+}
+
+}  // namespace ragfs
