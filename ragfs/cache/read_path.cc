@@ -1,8 +1,10 @@
 #include "ragfs/cache/read_path.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/read_after_stat.h"
@@ -13,6 +15,7 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kResponseTimeoutMs = 5'000;
+constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
 
 // Both return the data, and store the metadata unless `meta` is nullptr.
 std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileMeta* meta) {
@@ -36,15 +39,14 @@ bool is_not_found(const Result<T>& result) {
 
 // --- Files ---
 
-Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta) {
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta) {
   const MountPath target(mount_, path);
-  const bool is_range = offset != 0 || size != 0;
   // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
   // A hit needs only may_hit(). The slower serves() also rejects lock and control files, which are never stored.
   std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
                               : meta == nullptr                         ? try_payload(target)
                                                 : data_of_hit(try_find(target, ObjectKind::file), meta);
-  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, offset, size, meta);
+  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, range, meta);
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
   } else {
@@ -52,8 +54,10 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
       if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
       data = data_of_hit(find(ctx, target, ObjectKind::file), meta);
     }
+    // The caller may know of an outside change that the entry lacks, so only the backend can reject its version.
+    if (meta != nullptr && data && !check_expected_version(path, range, meta->version)) data.reset();
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
-      if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
+      if (!range.is_whole()) data = std::move(*data).slice(range.offset, range.size == 0 ? SIZE_MAX : range.size);
       if (ReadAfterStat::stat_has_waited()) target.at.waited_for_backend = true;
       count_hit(target, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
@@ -61,12 +65,13 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
     if (is_known_absent(ctx, target) || is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, path);
     count_miss(path, /*triggers_read_ahead=*/true);
   }
-  return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
+  if (range.is_whole() && range.expected_version.empty()) return load_file(ctx, target, meta);
+  return data_of_file(load_range(ctx, target, range), meta);
 }
 
-Result<FileContent> ReadPath::read_file(const Context& ctx, PathView path) {
+Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
   FileMeta meta;
-  Result<Bytes> data = read(ctx, path, 0, 0, &meta);
+  Result<Bytes> data = read(ctx, path, range, &meta);
   if (!data) return std::unexpected(std::move(data.error()));
   return FileContent{*std::move(data), std::move(meta)};
 }
@@ -81,12 +86,12 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
 }
 
 // Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
-Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
+Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, const ReadRange& range,
                                       FileMeta* meta) {
   mount_.counters().add(CacheCounter::bypass);
   const auto read_backend = [&] {
-    return meta == nullptr ? mount_.backend().read(ctx, target.path, offset, size)
-                           : data_of_file(mount_.backend().read_file(ctx, target.path), meta);
+    return meta == nullptr ? mount_.backend().read(ctx, target.path, range.offset, range.size)
+                           : data_of_file(mount_.backend().read_range(ctx, target.path, range), meta);
   };
   if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
@@ -99,6 +104,33 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, F
   Result<FileContent> content = fills_.read_file(ctx, mount_, target);
   if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
   return data_of_file(std::move(content), meta);
+}
+
+// Asking for the size first would cost a request, so the range is extended to cover any small file. A hint records that
+// this was useless, and later ranges of that file are read as they are.
+Result<FileContent> ReadPath::load_range(const Context& ctx, const MountPath& target, const ReadRange& range) {
+  const uint64_t limit =
+      std::min(kMaxRangeFillBytes, mount_.policy().cache_policy(target.path, CacheOp::read, ctx).max_bytes);
+  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
+  if (ctx.bypass_cache || range.offset >= limit) return read_exactly();
+  const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
+  const uint64_t hint = mix64(target.at.absence_id() + kMaxRangeFillBytes);
+  if (hints_.get(hint) != 0 || (listed && *listed && (*listed)->size > limit)) return read_exactly();
+
+  const bool is_to_end = range.size == 0 || range.size > UINT64_MAX - range.offset;
+  Result<FileContent> content =
+      fills_.read_prefix(ctx, mount_, target, is_to_end ? 0 : std::max(limit, range.offset + range.size));
+  // A local file that grows all the time, such as a log, has no snapshot of that length.
+  const bool is_unstable = !content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits());
+  if (is_unstable || (content && (content->meta.size > limit || !content->meta.cacheable))) hints_.set(hint, 1);
+  if (!content) return is_unstable ? read_exactly() : content;
+  if (auto same = check_expected_version(target.path, range, content->meta.version); !same) {
+    return std::unexpected(std::move(same.error()));
+  }
+  content->data = content->data.slice(range.offset, is_to_end ? SIZE_MAX : range.size);
+  // A few bytes must not keep the whole buffer alive.
+  if (content->data.size() < limit / 2) content->data = Bytes::copy(content->data.view());
+  return content;
 }
 
 Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& target) {
@@ -121,13 +153,13 @@ Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& tar
 [[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const MountPath& target) {
   int64_t filled_at_ns = 0;
   std::optional<Bytes> payload = reader_.try_payload(target.at, ObjectKind::file, filled_at_ns);
-  if (payload && !may_serve(filled_at_ns)) payload.reset();
+  if (payload && mount_.is_due_for_revalidation(filled_at_ns)) payload.reset();
   return payload;
 }
 
 std::optional<CacheHit> ReadPath::try_find(const MountPath& target, ObjectKind kind) {
   std::optional<CacheHit> hit = reader_.try_lookup(target.at, kind);
-  if (hit && !may_serve(hit->envelope.info.filled_at_ns)) hit.reset();
+  if (hit && mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns)) hit.reset();
   return hit;
 }
 
@@ -146,8 +178,6 @@ bool ReadPath::needs_revalidation(const LookupResult& found) const {
 }
 
 std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& target, LookupResult found) {
-  // If the root of this nested mount was renamed or removed during the lookup, the key now names another file.
-  if (mount_.root_moved()) return std::nullopt;
   std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
   if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
     if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // only a scan confirms a listing
@@ -173,7 +203,7 @@ std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const 
 }
 
 bool ReadPath::is_known_absent(const Context& ctx, const MountPath& target) {
-  if (!reader_.is_known_absent(target.at, ctx.deadline) || mount_.root_moved()) return false;
+  if (!reader_.is_known_absent(target.at, ctx.deadline)) return false;
   count_answer(target, CacheCounter::negative_hit, CacheCounter::file_miss);
   return true;
 }

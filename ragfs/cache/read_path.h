@@ -27,6 +27,7 @@ class ReadPath {
       : mount_(mount),
         reader_(reader),
         fills_(fills),
+        hints_(hints),
         directories_(directories),
         ancestors_(mount, reader, fills, hints, directories),
         verifier_(verifier),
@@ -34,9 +35,9 @@ class ReadPath {
 
   // As in FileSystem.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-    return read(ctx, path, offset, size, nullptr);
+    return read(ctx, path, {.offset = offset, .size = size, .data_only = true}, nullptr);
   }
-  Result<FileContent> read_file(const Context& ctx, PathView path);
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
   std::optional<Bytes> try_read(const Context& ctx, PathView path);
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead);
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
@@ -97,17 +98,13 @@ class ReadPath {
   void count_answer(const MountPath& target, CacheCounter hit, CacheCounter miss) {
     mount_.counters().add(target.at.waited_for_backend ? miss : hit);
   }
-  // If `meta` is given, reads the whole file and sets `*meta` on success.
-  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta);
-  Result<Bytes> read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
-                              FileMeta* meta);
+  // Sets `*meta` on success. `meta` may be nullptr unless the range has an expected version.
+  Result<Bytes> read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta);
+  Result<Bytes> read_uncached(const Context& ctx, const MountPath& target, const ReadRange& range, FileMeta* meta);
+  // Reads a range from the backend after a miss. The same request fills the cache if the file is small.
+  Result<FileContent> load_range(const Context& ctx, const MountPath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);
   std::optional<CacheHit> find(const Context& ctx, const MountPath& target, ObjectKind kind);
-  // For a valid entry: false if it needs revalidation, or if the root of this nested mount was renamed or removed,
-  // which makes the mount's keys wrong.
-  bool may_serve(int64_t filled_at_ns) const {
-    return !mount_.root_moved() && !mount_.is_due_for_revalidation(filled_at_ns);
-  }
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const MountPath& target);
@@ -118,6 +115,7 @@ class ReadPath {
   MountState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
+  PathHints& hints_;
   KnownDirectories& directories_;
   AncestorListings ancestors_;
   Verifier& verifier_;

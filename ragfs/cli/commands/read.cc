@@ -8,7 +8,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
 #include "ragfs/cli/output/text.h"
-#include "ragfs/cli/transfer/chunk_reader.h"
+#include "ragfs/fs/file_reader.h"
 
 namespace ragfs::cli {
 namespace {
@@ -86,11 +86,11 @@ uint64_t selected_bytes(const Result<FileInfo>& info, const CatOptions& options)
 }
 
 ExitCode print_chunks(Session& session, Instance& instance, PathView path, const CatOptions& options) {
-  Context context;
-  ChunkReader reader(instance, context, path, kCatChunkBytes, options.offset, options.size);
+  FileReader reader(instance.fs(), path, options.offset, options.size == 0 ? FileReader::kToEnd : options.size);
+  const uint64_t chunk_bytes = instance.reads_whole(path) ? FileReader::kToEnd : kCatChunkBytes;
   while (!session.console().out_closed()) {
-    context = session.context();  // the timeout excludes the wait for standard output
-    const Result<Bytes> chunk = reader.next();
+    // Each chunk has a new context, so that the timeout excludes the wait for standard output.
+    const Result<Bytes> chunk = reader.next(session.context(), chunk_bytes);
     if (!chunk) return report_path_error(session, "cat", path, chunk.error());
     if (chunk->empty()) break;
     session.console().out(chunk->view());

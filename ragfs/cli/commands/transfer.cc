@@ -15,10 +15,10 @@
 #include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
-#include "ragfs/cli/transfer/chunk_reader.h"
 #include "ragfs/cli/transfer/host_directory.h"
 #include "ragfs/cli/transfer/tree_copy.h"
 #include "ragfs/encryption/encrypted_file_system.h"
+#include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::cli {
@@ -31,6 +31,23 @@ constexpr std::string_view kControlMountReason = "its files are commands or stat
 
 bool has_same_size(const CopyEntry& file) { return file.existing && file.existing->size == file.info.size; }
 bool is_large(const CopyEntry& file) { return file.info.size > kCopyBatchBytes; }
+
+uint64_t copy_chunk_bytes(const Instance& instance, PathView path) {
+  return instance.reads_whole(path) ? FileReader::kToEnd : kCopyBatchBytes;
+}
+
+// Reads `path` to its end, or to the first difference. A file that cannot be read differs.
+bool has_same_content(Instance& instance, const Context& context, PathView path, const DataSource& content) {
+  FileReader reader(instance.fs(), path);
+  for (uint64_t offset = 0;;) {
+    const Result<Bytes> chunk = reader.next(context, copy_chunk_bytes(instance, path));
+    if (!chunk || chunk->size() > content.size - offset) return false;
+    if (chunk->empty()) return offset == content.size;
+    const Result<Bytes> expected = content.read(offset, chunk->size());
+    if (!expected || *expected != *chunk) return false;
+    offset += chunk->size();
+  }
+}
 
 // The tree cannot store the source's modification time, so only the content shows that a file is finished.
 class Importer final : public Copier {
@@ -111,7 +128,7 @@ class Importer final : public Copier {
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
     const Result<DataSource> source = host_.open_source(file.from);
     if (!source) return std::unexpected(source.error());
-    if (has_same_size(file) && ChunkReader(instance_, context_, file.to, kCopyBatchBytes).equals(*source)) {
+    if (has_same_size(file) && has_same_content(instance_, context_, file.to, *source)) {
       return CopiedFile{.skipped = true};
     }
     const Result<Mount> mount = instance_.table().mount_of(file.to);
@@ -198,12 +215,12 @@ class Exporter final : public Copier {
   Result<CopiedFile> copy_large(const CopyEntry& file, int64_t start_ns) const {
     if (has_same_size(file)) {
       const Result<DataSource> existing = host_.open_source(file.to);
-      if (existing && ChunkReader(instance_, context_, file.from, kCopyBatchBytes).equals(*existing)) {
+      if (existing && has_same_content(instance_, context_, file.from, *existing)) {
         return CopiedFile{.skipped = true};
       }
     }
-    ChunkReader reader(instance_, context_, file.from, kCopyBatchBytes);
-    return write(file, start_ns, [&] { return reader.next(); });
+    FileReader reader(instance_.fs(), file.from);
+    return write(file, start_ns, [&] { return reader.next(context_, copy_chunk_bytes(instance_, file.from)); });
   }
 
   // `start_ns` is a wall-clock time before the file was read.

@@ -34,21 +34,13 @@ bool parse_tag_list(std::string_view text, std::vector<std::string>& tags) {
   return true;
 }
 
-}  // namespace
-
-Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path) {
-  auto version = fs.version(ctx, path);
-  if (!version || version->empty()) {
-    // Without a version, use the size and modification time. Cached ones could predate an external edit.
-    Context uncached = ctx;
-    uncached.bypass_cache = true;
-    const auto info = fs.stat(uncached, path);
-    if (!info) return std::unexpected(info.error());
-    version = fmt::format("{} {}", info->size, info->mtime_ns);
-  }
-  const Hash128 hash = hash128(*version);
+// The tag of a large file: a hash of its version, or of its size and modification time if it has none.
+std::string version_etag(const FileMeta& meta) {
+  const Hash128 hash = hash128(meta.version.empty() ? fmt::format("{} {}", meta.size, meta.mtime_ns) : meta.version);
   return fmt::format("\"v{:016x}{:016x}\"", hash.high, hash.low);
 }
+
+}  // namespace
 
 std::string content_etag(std::string_view content) {
   const Hash128 hash = hash128(content);
@@ -65,18 +57,20 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
     if (info->size <= kMaxHashedBytes) return TaggedFile{*std::move(info), content_etag(content->view()), *content};
   }
   if (info->is_dir()) return TaggedFile{*std::move(info), "", std::nullopt};
-  auto etag = version_etag(fs, ctx, path);
-  if (!etag) return std::unexpected(std::move(etag.error()));
-  // Read the size again, after the tag. If the file grew after the first stat(), the old size would truncate the
+  const std::string version = fs.version(ctx, path).value_or(std::string());
+  Context stat_ctx = ctx;
+  if (version.empty()) stat_ctx.bypass_cache = true;  // cached attributes could predate an external edit
+  // Read the size again, after the version. If the file grew after the first stat(), the old size would truncate the
   // response, and the client would cache that truncated content under the current tag.
-  info = fs.stat(ctx, path);
+  info = fs.stat(stat_ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
   // File times advance in ticks, so a second write in the same tick can leave the version unchanged. If the file was
   // just modified, sleep until that tick has ended. Any write after this function returns then changes the tag, so the
   // caller can detect it by comparing tags.
   const int64_t age_ns = Clock::system().wall_ns() - std::max<int64_t>(info->mtime_ns, 0);
   if (age_ns >= 0 && age_ns < kTimestampTickNs) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTickNs - age_ns));
-  return TaggedFile{*std::move(info), *std::move(etag), std::nullopt};
+  const FileMeta meta{.size = info->size, .mtime_ns = info->mtime_ns, .version = version};
+  return TaggedFile{*std::move(info), version_etag(meta), std::nullopt, meta};
 }
 
 Result<Preconditions> Preconditions::parse(const HttpRequest& request) {

@@ -21,21 +21,17 @@ inline constexpr uint64_t kMaxHashedBytes = 1 << 20;
 // The quoted tag of a file of up to kMaxHashedBytes.
 std::string content_etag(std::string_view content);
 
-// The quoted tag of a larger file: a hash of its backend version, or of its size and modification time if it has none.
-// It also accepts a small file, so a caller can compare the results of two calls to detect a change between them.
-// Errors: those of stat().
-Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path);
-
 // The metadata and entity tag of a file or directory.
 struct TaggedFile {
   FileInfo info;
   std::string etag;              // quoted; empty for a directory
   std::optional<Bytes> content;  // the bytes that `etag` describes; absent for directories and large files
+  FileMeta meta = {};            // the version that `etag` describes, for a large file
 };
 
 // Reads a small file, or the version of a large one. If a large file was just modified, sleeps up to 20 ms until the
 // file system's timestamp has advanced. Otherwise a second write could leave the version, and so the tag, unchanged.
-// Errors: those of stat(), read() and version().
+// Errors: those of stat() and read().
 Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path);
 
 class Preconditions {

@@ -1,4 +1,4 @@
-// On an encrypted mount, FileSource must read the file only once, regardless of the number of parts.
+// FileSource sends one version of a file, and decrypts it only once, regardless of the number of parts.
 #include "ragfs/server/files/file_source.h"
 
 #include <gtest/gtest.h>
@@ -53,11 +53,30 @@ TEST_F(EncryptedSource, ReadsTheFileOnce) {
   EXPECT_EQ(reads() - before, 2U);
 }
 
-TEST_F(EncryptedSource, FailsWhenTheFileChanges) {
-  FileSource source(*services_, Context(), path_, 0, std::nullopt);
-  ASSERT_TRUE(source.next());
+TEST_F(EncryptedSource, SendsOneVersionOrFailsWhenTheFileChanges) {
+  FileSource started(*services_, Context(), path_, 0, std::nullopt);
+  ASSERT_TRUE(started.next());
+  FileSource pinned(*services_, Context(), path_, 0, std::nullopt);
+  pinned.pin(read_tagged(instance_->fs(), Context(), path_).value());
   ASSERT_TRUE(instance_->fs().write(Context(), path_, "other", 0, WriteFlag::create));
-  EXPECT_FALSE(source.next());
+  EXPECT_TRUE(read_to_end(started) == content_.substr(FileSource::kPartBytes));
+  EXPECT_FALSE(pinned.next());
+}
+
+class PlainSource : public DispatcherFixture {
+ protected:
+  PlainSource() : DispatcherFixture("/m") {}
+};
+
+TEST_F(PlainSource, FailsWhenTheFileChanges) {
+  const Path path = *Path::parse("/m/f");
+  for (const size_t size : {512U << 10, 2U << 20}) {  // only the smaller file is cached
+    ASSERT_TRUE(instance_->fs().write(Context(), path, std::string(size, 'a'), 0, WriteFlag::create));
+    FileSource source(*services_, Context(), path, 0, std::nullopt);
+    ASSERT_TRUE(source.next());
+    ASSERT_TRUE(instance_->fs().write(Context(), path, std::string(size, 'b'), 0, WriteFlag::create));
+    EXPECT_FALSE(source.next());
+  }
 }
 
 }  // namespace

@@ -10,6 +10,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/cache/read_after_stat.h"
+#include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/server/dispatch/request_rules.h"
 #include "ragfs/server/files/file_source.h"
@@ -146,11 +147,15 @@ HttpResponse read_control_file(Services& services, Call& call, const ReadRequest
 HttpResponse read_part(Services& services, const Call& call, const ReadRequest& request, const TaggedFile& file,
                        HttpResponse response) {
   if (request.span.size == 0) return response;
-  auto data = read_reserved(services, call.context, request.path, request.span.offset, *request.span.size);
-  if (!data) return error_reply(data.error());
-  const auto etag = version_etag(services.fs(), call.context, request.path);
-  if (!etag) return error_reply(etag.error());
-  if (*etag != file.etag) {
+  const auto memory = reserve_for_read(services, call.context, request.path);
+  if (!memory) return error_reply(memory.error());
+  FileReader reader(services.fs(), request.path, request.span.offset);
+  reader.expect(file.meta);
+  Result<Bytes> data = reader.next(call.context, *request.span.size);
+  if (!data) {
+    if (data.error().code != ErrorCode::io) return error_reply(data.error());
+    data = services.fs().read(call.context, request.path, request.span.offset, *request.span.size);
+    if (!data) return error_reply(data.error());
     if (!request.conditions.empty() || request.if_range != nullptr || data->size() != *request.span.size ||
         data->size() > kMaxHashedBytes) {
       return error_reply({ErrorCode::would_block, request.path.text() + ": changed while it was read; try again"});
