@@ -7,13 +7,14 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
 #include "ragfs/build_config.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
+#include "ragfs/fs/backend_file_system.h"
+#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
@@ -104,16 +105,13 @@ ClientMounts::ClientMounts(Instance& instance, const Options& options, std::func
       caches_(options.cache_enabled && options.config.cache.provider != "disabled") {}
 
 Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json& parameters) const {
-  const auto ignored = ignored_mount_options(config.type, parameters);
-  if (!ignored) return std::unexpected(ignored.error());
   const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
   config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
   config.revalidate_ms = instance_.config().python.revalidate_ms;
   const Result<Durability> durability = parse_durability(config.durability);
   if (!durability) return std::unexpected(durability.error());
-  if (auto parsed = parse_mount_parameters(parameters, options_.runtime.has_value(), config); !parsed) {
-    return std::unexpected(std::move(parsed.error()));
-  }
+  const auto ignored = parse_mount_parameters(parameters, options_.runtime.has_value(), config);
+  if (!ignored) return std::unexpected(ignored.error());
   // `in_redis` means that a queuefs keeps its queues in OpenViking's cache provider, `options_.runtime`. It is set only
   // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared
   // library that executes the Redis commands. The Instance does not have the settings of that library.
@@ -129,46 +127,45 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
     if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
   for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
-  // The mount uses its backend's own identity. Mounts are added one at a time here, so nested mounts cannot share an
-  // identity. The presence locks detect such an overlap, and hits are revalidated once the other mount has written.
-  return OpenedMount{&config, *std::move(backend), IdentityLocation()};
+  // As in upstream, the storage of two mounts may overlap. The presence locks detect that, and hits are revalidated
+  // once the other mount has written.
+  return OpenedMount{.config = config,
+                     .path = Path(PathView::from_normal(config.path)),
+                     .backend = *std::move(backend),
+                     .is_added_after_start = true};
 }
 
-ClientResult<std::string> ClientMounts::attach(const OpenedMount& mount) {
+ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   std::vector<std::string> warnings;
   if (auto started = instance_.start_cache(mount, warnings); !started) {
     return provider_init_error(started.error().text());
   }
+  Result<void> attached = instance_.add_cache(mount, warnings);
   for (const std::string& warning : warnings) warn(warning);
 
   // Selects the exception. A failure of the guard file is translated as a failed write, so that a missing S3 bucket
   // raises AGFSInternalError, as in upstream, instead of AGFSConfigError.
   ClientOp failed_call = ClientOp::other;
-  AttachOptions options;
-  options.revalidate = true;
   // With encryption, EncryptedFileSystem creates its own guard file.
-  if (!encrypts_) {
-    options.prepare = [&](FileSystem& storage) {
-      Result<void> created = make_guard_file(storage, *mount.backend);
-      if (!created && !created.error().message.starts_with(kShapeMismatch)) failed_call = ClientOp::write;
-      return created;
-    };
+  if (attached && mount.cache != nullptr && !encrypts_) {
+    BackendFileSystem uncached(mount.backend);
+    attached = make_guard_file(*mount.cache, uncached);
+    if (!attached && !attached.error().message.starts_with(kShapeMismatch)) failed_call = ClientOp::write;
   }
-  AttachReport report;
-  const Result<void> attached = instance_.attach(mount, options, report);
-  for (const std::string& warning : report.warnings) warn(warning);
-  if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
+  if (attached) attached = instance_.publish(mount);
+  if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config.type, failed_call));
   changed_();
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
   const bool is_scraped = !instance_.config().python.metrics_listen.empty();
   instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);
   if (mount.backend->traits().control) return "";
-  for (const std::string& warning : warnings_of(*mount.backend))
-    warn(fmt::format("{}: {}", mount.config->path, warning));
+  if (const auto& backend_warnings = mount.backend->services().warnings) {
+    for (const std::string& warning : backend_warnings()) warn(fmt::format("{}: {}", mount.config.path, warning));
+  }
   const CacheReport cache = instance_.cache_report();
   return fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
-                     mount.config->path, mount.config->type, report.cached ? cache.provider : "none",
-                     consistency_mode(cache, mount.config->path));
+                     mount.config.path, mount.config.type, mount.uses_cache ? cache.provider : "none",
+                     consistency_mode(cache, mount.config.path));
 }
 
 ClientResult<std::string> ClientMounts::mount(const std::string& type, const std::string& path,
@@ -188,7 +185,7 @@ ClientResult<std::string> ClientMounts::mount(const std::string& type, const std
   config.cache = caches_;
   config.bypass_prefixes = options_.bypass_prefixes;
   if (options_.cached_traversal) config.cached_grep = true;
-  const Result<OpenedMount> opened = open(config, parameters);
+  Result<OpenedMount> opened = open(config, parameters);
   if (!opened) return std::unexpected(to_client_error(opened.error(), type, ClientOp::other));
   if (!opened->backend->traits().control && !encrypts_) {
     for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {

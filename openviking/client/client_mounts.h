@@ -42,7 +42,7 @@ class ClientMounts {
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
   // Starts the cache if necessary, adds the mount to the Instance and logs its warnings. Returns the same as mount().
-  ClientResult<std::string> attach(const OpenedMount& mount);
+  ClientResult<std::string> attach(OpenedMount& mount);
 
   Instance& instance_;
   const Options& options_;

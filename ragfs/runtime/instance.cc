@@ -4,81 +4,67 @@
 
 #include <utility>
 
-#include "ragfs/backends/s3/key_codec.h"
-#include "ragfs/base/features.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/config/storage_location.h"
 #include "ragfs/config/unused_keys.h"
+#include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/agfs_view.h"
-#include "ragfs/fs/stats_file_system.h"
+#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/locks/path_lock_file_system.h"
+#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
 
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "no cache is configured"); }
-
-// Whether every path of `inner` names the same file as that path below `directory` of `outer`. An S3 prefix is not
-// escaped, but the same text in a path may be.
-bool has_same_names(const MountConfig& outer, const MountConfig& inner, const std::string& directory) {
-  if constexpr (feature::kS3.built) {
-    if (inner.type != "s3fs") return true;
-    const std::string& encoded = inner.s3.normalize_encoding_chars;
-    const Result<std::string> key = s3::KeyCodec("", encoded).file_key(PathView::from_normal(directory));
-    return encoded == outer.s3.normalize_encoding_chars && key && "/" + *key == directory;
-  }
-  return true;
-}
-
-// A mount inside the storage of another mount shares files with it, so both use the cache keys of the outermost one.
-// Returns the default value, which selects the backend's own identity, if no configured mount encloses `mount`.
-// Errors: those of opening the outermost backend.
-Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Config& config) {
-  IdentityLocation result;
-  const std::string location = storage_location(mount);
-  if (location.empty()) return result;
-  const MountConfig* outermost = nullptr;
-  std::string top = location;
-  for (const MountConfig& other : config.mounts) {
-    if (other.type != mount.type) continue;
-    std::string candidate = storage_location(other);
-    if (location_contains(candidate, top) && has_same_names(other, mount, location.substr(candidate.size()))) {
-      outermost = &other;
-      top = std::move(candidate);
-    }
-  }
-  if (outermost == nullptr) return result;
-  const auto opened = open_backend(*outermost, config.cache);
-  if (!opened) return std::unexpected(opened.error());
-  result.tree = {*outermost, *opened};
-  result.prefix = location.substr(top == "/" ? 0 : top.size());
-  return result;
+std::unexpected<Error> mount_error(const std::string& subject, const Error& error) {
+  if (error.code == ErrorCode::mount_point_exists) return std::unexpected(error);
+  return fail(ErrorCode::config, fmt::format("{}: {}", subject, error.message), error.sys_errno);
 }
 
 }  // namespace
 
-Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
-                   std::shared_ptr<Log> log)
-    : config_(std::move(config)), log_(std::move(log)), redis_(std::move(redis)), mounts_(std::move(keys)) {
-  PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
-  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may have run
-  // upstream's module, which announces no mutations. With `cache.shared`, every hit is revalidated anyway.
-  if (locks.make_store && !config_.cache.shared) {
-    locks.on_lease = [this](const std::vector<LockRequest>& requests) { suspect_leased(requests); };
-  }
-  locks_ = std::make_shared<PathLocks>(std::move(locks));
-  auto counted = std::make_shared<StatsFileSystem>(
-      std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms()));
-  top_ = std::make_shared<AgfsView>(std::move(counted), mounts_.table());
-}
+// --- Start-up ---
 
-Instance::~Instance() {
-  constexpr int64_t kTimeoutMs = 1'000;
-  locks_->shut_down();  // before the cache closes, because lock files may be removed through it
-  (void)close(Deadline::in_ms(kTimeoutMs));
+Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
+  // 1. Check the configuration.
+  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
+  if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
+    return std::unexpected(used.error());
+  }
+
+  // 2. Open the log, the encryption keys and the path locks.
+  const auto log = open_log(config);
+  if (!log) return std::unexpected(log.error());
+  auto keys = open_keys(config.encryption, *log);
+  if (!keys) return std::unexpected(std::move(keys.error()));
+  auto instance = create(config, *std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, *log);
+  if (!instance) return instance;
+  Instance& self = **instance;
+
+  // 3. Open all backends, so that a wrong one is reported before the cache takes its memory and disks.
+  const auto subject = [&](size_t i) { return config.place(fmt::format("storage.agfs.mounts[{}]", i)); };
+  std::vector<OpenedMount> mounts;
+  for (const MountConfig& mount : config.mounts) {
+    auto opened = self.open_mount(mount);
+    if (!opened) return mount_error(subject(mounts.size()), opened.error());
+    mounts.push_back(*std::move(opened));
+  }
+
+  // 4. Open the cache provider, or share that of another instance in this process.
+  std::vector<std::string> warnings = config.warnings;
+  if (auto started = self.open_cache(self.config_, warnings); !started) return std::unexpected(started.error());
+  self.add_warnings(warnings);
+
+  // 5. Put the cache and the encryption in front of each backend, and mount it.
+  for (size_t i = 0; i < mounts.size(); ++i) {
+    if (auto attached = self.attach(mounts[i], subject(i)); !attached) return std::unexpected(attached.error());
+  }
+  return instance;
 }
 
 Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_ptr<const KeyRing> keys,
@@ -90,41 +76,21 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
   return std::unique_ptr<Instance>(new Instance(std::move(config), std::move(keys), *client, std::move(log)));
 }
 
-Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
-  if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
-    return std::unexpected(used.error());
+Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,
+                   std::shared_ptr<Log> log)
+    : config_(std::move(config)), log_(std::move(log)), keys_(std::move(keys)), redis_(std::move(redis)) {
+  PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
+  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may have run
+  // upstream's module, which announces no mutations. With `cache.shared`, every hit is revalidated anyway.
+  if (locks.make_store && !config_.cache.shared) {
+    locks.on_lease = [this](const std::vector<LockRequest>& requests) { suspect_leased(requests); };
   }
-  const auto log = open_log(config);
-  if (!log) return std::unexpected(log.error());
-  auto keys = open_keys(config.encryption, *log);
-  if (!keys) return std::unexpected(std::move(keys.error()));
-  auto instance = create(config, *std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, *log);
-  if (!instance) return instance;
-  if (auto started = (*instance)->mount_configured(); !started) return std::unexpected(std::move(started.error()));
-  return instance;
+  locks_ = std::make_shared<PathLocks>(std::move(locks));
+  auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms());
+  top_ = std::make_shared<AgfsView>(std::move(locked), mounts_.table());
 }
 
-Result<void> Instance::mount_configured() {
-  std::vector<OpenedMount> opened;
-  std::vector<std::string> error_prefixes;
-  for (size_t i = 0; i < config_.mounts.size(); ++i) {
-    error_prefixes.push_back(config_.place(fmt::format("storage.agfs.mounts[{}]", i)));
-    auto mount = open_mount(config_.mounts[i]);
-    if (!mount) return mount_error(error_prefixes.back(), mount.error());
-    opened.push_back(*std::move(mount));
-  }
-  std::vector<std::string> warnings = config_.warnings;
-  if (auto started = open_cache(config_, warnings); !started) return started;
-  add_warnings(warnings);
-  for (size_t i = 0; i < opened.size(); ++i) {
-    if (auto attached = attach_and_warn(opened[i], {.error_prefix = error_prefixes[i]}); !attached) return attached;
-  }
-  return {};
-}
-
-Result<std::shared_ptr<FileSystem>> Instance::open_backend(const MountConfig& mount) const {
+Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount) const {
   return ragfs::open_backend(mount, config_.cache, redis_);
 }
 
@@ -138,9 +104,9 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
     if (auto supported = check_durability((*backend)->traits(), *durability); !supported)
       return std::unexpected(supported.error());
   }
-  auto identity = identity_location_of(mount, config_);
-  if (!identity) return std::unexpected(std::move(identity.error()));
-  return OpenedMount{&mount, *std::move(backend), *std::move(identity)};
+  auto path = Path::parse(mount.path);
+  if (!path) return std::unexpected(std::move(path.error()));
+  return OpenedMount{mount, *std::move(path), *std::move(backend)};
 }
 
 Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {
@@ -158,35 +124,52 @@ Result<void> Instance::open_cache(const Config& config, std::vector<std::string>
 }
 
 Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::string>& warnings) {
-  if (auto apart = check_cache_not_served(config_.cache, *first.config); !apart) return apart;
+  if (auto apart = check_cache_not_served(config_.cache, first.config); !apart) return apart;
   if (cache() != nullptr || first.backend->traits().control) return {};
   Config config = config_;
-  config.cache.enabled = first.config->cache;
+  config.cache.enabled = first.config.cache;
   return open_cache(config, warnings);
 }
 
-Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report) {
-  if (config_.pathlock.provider == "filesystem") {
-    if (auto usable = check_lock_files(*mount.backend); !usable)
-      return mount_error(options.error_prefix, usable.error());
-  }
-  return mounts_.attach(mount, cache(), options, report);
-}
-
-Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOptions& options) {
-  AttachReport report;
+Result<void> Instance::attach(OpenedMount& mount, const std::string& subject) {
+  std::vector<std::string> warnings;
   // A backend that cannot provide the default durability, sync, gets only a warning. open_mount() has rejected an
   // explicit setting that the backend cannot provide.
-  if (mount.config->durability.empty() && mount.config->is_persistent()) {
+  if (mount.config.durability.empty() && mount.config.is_persistent()) {
     if (const auto supported = check_durability(mount.backend->traits(), Durability::sync); !supported) {
-      report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, supported.error().message));
+      warnings.push_back(fmt::format("{}: {}", subject, supported.error().message));
     }
   }
-  Result<void> attached = start_cache(mount, report.warnings);
-  if (attached) attached = attach(mount, options, report);
-  add_warnings(report.warnings);
-  return attached;
+  if (auto started = start_cache(mount, warnings); !started) return started;
+  Result<void> done = add_cache(mount, warnings);
+  if (done) done = publish(mount);
+  add_warnings(warnings);
+  return done ? done : mount_error(subject, done.error());
 }
+
+Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& warnings) {
+  if (mount.backend->traits().control) return {};
+  const BackendServices& services = mount.backend->services();
+  // A short command that only reads must create no objects. S3 makes the same test before it writes a lock file.
+  const bool defers_check = !mount.config.watch && ragfs::is_remote(mount.backend->traits());
+  if (config_.pathlock.provider == "filesystem" && services.check_lock_files && !defers_check) {
+    if (auto usable = services.check_lock_files(); !usable) return usable;
+  }
+  return cache()->wrap(mount, warnings);
+}
+
+Result<void> Instance::publish(const OpenedMount& mount) {
+  const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
+  if (mount.backend->traits().control) return mounts_.add(mount, uncached);
+  auto encrypted = with_encryption(mount.cache, uncached, mount.config.encrypted ? keys_ : nullptr, mount.path);
+  if (!encrypted) return std::unexpected(std::move(encrypted.error()));
+  cache()->add(mount);
+  Result<void> added = mounts_.add(mount, *std::move(encrypted));
+  if (!added) cache()->remove(*mount.cache);
+  return added;
+}
+
+// --- While running ---
 
 Result<void> Instance::mount(const MountConfig& config) {
   const auto path = Path::parse(config.path);
@@ -195,14 +178,19 @@ Result<void> Instance::mount(const MountConfig& config) {
   const std::string location = storage_location(config);
   if (auto reserved = mounts_.reserve(*path, location); !reserved) return reserved;
   RAGFS_PAUSE_POINT("mount.reserved");
-  const Result<OpenedMount> opened = open_mount(config);
-  Result<void> mounted = opened ? attach_and_warn(*opened, {.error_prefix = path->text(), .revalidate = true})
-                                : mount_error(path->text(), opened.error());
+  Result<OpenedMount> opened = open_mount(config);
+  if (opened) opened->is_added_after_start = true;
+  Result<void> mounted = opened ? attach(*opened, path->text()) : mount_error(path->text(), opened.error());
   mounts_.unreserve(location);
   return mounted;
 }
 
-Result<void> Instance::unmount(PathView path) { return mounts_.detach(path); }
+Result<void> Instance::unmount(PathView path) {
+  const Result<std::shared_ptr<CachedMount>> removed = mounts_.remove(path);
+  if (!removed) return std::unexpected(removed.error());
+  if (*removed != nullptr) cache()->remove(**removed);
+  return {};
+}
 
 void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
   if (!caching_) return;
@@ -243,8 +231,6 @@ std::vector<std::string> Instance::warnings() const {
   return warnings_;
 }
 
-bool Instance::has_cache() const { return cache() != nullptr && cache()->configured(); }
-
 CacheReport Instance::cache_report() const { return cache() == nullptr ? CacheReport() : cache()->report(); }
 
 std::vector<MountOperations> Instance::operations() const {
@@ -253,84 +239,24 @@ std::vector<MountOperations> Instance::operations() const {
   return all;
 }
 
-Result<void> Instance::set_cache_on(bool on) {
-  if (!has_cache()) return no_cache();
-  cache()->set_on(on);
-  return {};
-}
-
-Result<void> Instance::new_epoch(Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->new_epoch(deadline);
-}
-
-Result<void> Instance::invalidate(PathView path) {
-  if (!has_cache()) return no_cache();
-  return cache()->invalidate(path);
-}
-
-Result<VerifyReport> Instance::verify_cache(const Context& ctx, PathView path) {
-  if (!has_cache()) return no_cache();
-  return cache()->verify(ctx, path);
-}
-
-Result<std::vector<HotKey>> Instance::hot_keys(PathView path, size_t limit) {
-  if (!has_cache()) return no_cache();
-  return cache()->hot_keys(path, limit);
-}
-
-Result<WarmReport> Instance::warm_cache(const Context& ctx, PathView path) {
-  if (!has_cache()) return no_cache();
-  return cache()->warm(ctx, path);
-}
-
-Result<WarmReport> Instance::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
-  if (!has_cache()) return no_cache();
-  return cache()->warm_subtree(ctx, path, token, pass);
-}
-
-Result<uint64_t> Instance::purge_account(std::string_view account, Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->purge(account, deadline);
-}
-
-Result<std::vector<ProviderDisk>> Instance::disks() const {
-  if (!has_cache()) return no_cache();
-  return cache()->disks();
-}
-
-Result<void> Instance::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->drain_disk(directory, grace_ms, deadline);
-}
-
-Result<void> Instance::attach_disk(std::string_view directory, Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->attach_disk(directory, deadline);
-}
-
-Result<void> Instance::check_provider(Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->check(deadline);
-}
-
-Result<std::string> Instance::try_provider(Deadline deadline) {
-  if (!has_cache()) return no_cache();
-  return cache()->try_provider(deadline);
-}
-
 std::vector<MountedBackend> Instance::backends() const { return mounts_.backends(); }
 
 std::vector<std::string> Instance::backend_warnings() const {
   std::vector<std::string> all;
   for (const MountedBackend& mounted : backends()) {
-    for (const std::string& warning : warnings_of(*mounted.backend)) all.push_back(mounted.path + ": " + warning);
+    const BackendServices& services = mounted.backend->services();
+    if (!services.warnings) continue;
+    for (const std::string& warning : services.warnings()) all.push_back(mounted.path + ": " + warning);
   }
   return all;
 }
 
-std::vector<std::string> Instance::provider_warnings(Deadline deadline) {
-  return has_cache() ? cache()->provider_warnings(deadline) : std::vector<std::string>();
+// --- Shutdown ---
+
+Instance::~Instance() {
+  constexpr int64_t kTimeoutMs = 1'000;
+  locks_->shut_down();  // before the cache closes, because lock files may be removed through it
+  (void)close(Deadline::in_ms(kTimeoutMs));
 }
 
 Result<void> Instance::close(Deadline deadline) {

@@ -7,12 +7,14 @@
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <nlohmann/json.hpp>
 #include <regex>
 #include <system_error>
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
 
 namespace ragfs {
@@ -30,6 +32,7 @@ class InstanceTest : public ::testing::Test {
     opened_ = Instance::open(*config);
   }
   Instance& instance() { return **opened_; }
+  CacheLayer& cache() { return *instance().cache(); }
   std::string read(std::string_view path) {
     const auto data = instance().fs().read(ctx_, P(path), 0, 0);
     return data ? data->str() : "<" + std::string(kind_name(data.error().code)) + ">";
@@ -42,13 +45,21 @@ class InstanceTest : public ::testing::Test {
   Result<std::unique_ptr<Instance>> opened_;
 };
 
+TEST_F(InstanceTest, MemoryAcceptsFilesUpToTheConfiguredSize) {
+  start("      - {path: /a, type: memfs}\n",
+        "      max_file_size_bytes: 17MiB\n      embedded: {dram_bytes: 256MiB}\n");
+  ASSERT_TRUE(write("/a/f", std::string(17 << 20, 'v')));
+  EXPECT_EQ(read("/a/f").size(), 17U << 20);
+  EXPECT_EQ(cache().report().hits, 1U);
+}
+
 TEST_F(InstanceTest, CloseStopsPrefetchFirstAndMeetsItsDeadline) {
   start("      - {path: /a, type: memfs}\n", "      prefetch: {enabled: true, concurrency: 1}\n");
   ASSERT_TRUE(opened_) << opened_.error().message;
   for (const char* directory : {"/a/d", "/a/d/one", "/a/d/two"})
     ASSERT_TRUE(instance().fs().mkdir(ctx_, P(directory), 0755));
   for (const char* file : {"/a/d/one/.abstract.md", "/a/d/two/.abstract.md"}) ASSERT_TRUE(write(file, "abstract"));
-  ASSERT_TRUE(instance().new_epoch(Deadline::never()));
+  ASSERT_TRUE(cache().flush(Deadline::never()));
   const auto paused = PausePoints::arm("fill.after_backend_read");
   ASSERT_TRUE(instance().fs().read_dir(ctx_, P("/a/d")));
   ASSERT_TRUE(paused->wait_for_arrival());
@@ -98,18 +109,17 @@ TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
   start_run();
   for (int i = 0; i < 5; ++i) EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/t/docs/warm.md"), "warm.md");
-  const auto keys = instance().hot_keys(P("/"), 10);
-  ASSERT_TRUE(keys);
-  ASSERT_EQ(keys->size(), 2U);
-  EXPECT_EQ((*keys)[0], (HotKey{"/t/docs/hot.md", ObjectKind::file, 5}));
-  EXPECT_EQ((*keys)[1], (HotKey{"/t/docs/warm.md", ObjectKind::file, 3}));
-  EXPECT_EQ(instance().hot_keys(P("/t/docs"), 1)->size(), 1U);
-  EXPECT_TRUE(instance().hot_keys(P("/t/other"), 1)->empty());
+  const auto keys = cache().hot_keys(P("/"), 10);
+  ASSERT_EQ(keys.size(), 2U);
+  EXPECT_EQ(keys[0], (HotKey{"/t/docs/hot.md", ObjectKind::file, 5}));
+  EXPECT_EQ(keys[1], (HotKey{"/t/docs/warm.md", ObjectKind::file, 3}));
+  EXPECT_EQ(cache().hot_keys(P("/t/docs"), 1).size(), 1U);
+  EXPECT_TRUE(cache().hot_keys(P("/t/other"), 1).empty());
   end_run();
   start_run();
-  EXPECT_EQ((*instance().hot_keys(P("/"), 1))[0].path, "/t/docs/hot.md");
+  EXPECT_EQ(cache().hot_keys(P("/"), 1)[0].path, "/t/docs/hot.md");
   std::filesystem::remove(home_ + "/tree/docs/warm.md");
-  const auto report = instance().warm_cache(ctx_, P("/t"));
+  const auto report = cache().warm(ctx_, P("/t"));
   ASSERT_TRUE(report);
   EXPECT_EQ(report->keys, 2U);
   EXPECT_EQ(report->read, 1U);
@@ -118,7 +128,7 @@ TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
   EXPECT_EQ(count("file_miss"), 0U) << "warming does not count as a miss";
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   EXPECT_EQ(count("file_hit"), 1U);
-  EXPECT_EQ(instance().warm_cache(ctx_, P("/t"))->cached, 1U);
+  EXPECT_EQ(cache().warm(ctx_, P("/t"))->cached, 1U);
 }
 
 TEST_F(InstanceHotKeys, WarmOnStartLoadsThemInTheBackground) {
@@ -145,14 +155,14 @@ TEST_F(InstanceHotKeys, CorruptFileIsIgnored) {
             std::filesystem::perms::owner_read | std::filesystem::perms::owner_write);
   std::fstream(file, std::ios::in | std::ios::out | std::ios::binary).seekp(40).put('!');
   start_run();
-  EXPECT_TRUE(instance().hot_keys(P("/"), 10)->empty());
+  EXPECT_TRUE(cache().hot_keys(P("/"), 10).empty());
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
 }
 
 TEST_F(InstanceHotKeys, CanBeDisabled) {
   start_run("      hot_keys: false\n");
   (void)read("/t/docs/hot.md");
-  EXPECT_TRUE(instance().hot_keys(P("/"), 10)->empty());
+  EXPECT_TRUE(cache().hot_keys(P("/"), 10).empty());
   end_run();
   EXPECT_FALSE(std::filesystem::exists(home_ + "/state/hot_keys"));
 }
@@ -220,9 +230,12 @@ TEST_F(InstanceTest, CacheCommandsFailWithoutACache) {
   ASSERT_TRUE(write("/f", "x"));
   EXPECT_EQ(read("/f"), "x");
   EXPECT_FALSE(instance().cache_report().configured);
-  EXPECT_EQ(instance().set_cache_on(false).error().code, ErrorCode::not_supported);
-  EXPECT_EQ(instance().new_epoch(Deadline::never()).error().code, ErrorCode::not_supported);
-  EXPECT_EQ(instance().invalidate(P("/f")).error().code, ErrorCode::not_supported);
+  for (const char* operation : {"cache/off", "cache/flush", "cache/invalidate", "cache/purge", "disks"}) {
+    const auto reply =
+        Admin(instance(), nullptr).call(operation, {{"path", "/f"}, {"account", "a"}}, ctx_, HostDetails::shown);
+    ASSERT_FALSE(reply) << operation;
+    EXPECT_EQ(reply.error().code, ErrorCode::not_supported) << operation;
+  }
 }
 
 TEST_F(InstanceTest, MissingDirectoryErrorNamesTheConfigLine) {
@@ -252,15 +265,12 @@ TEST_F(InstanceTest, PurgeErasesOnlyOneAccount) {
     EXPECT_TRUE(instance->fs().write(ctx, file, "data", 0, WriteFlag::create));
     EXPECT_TRUE(hits(std::string(file.text()).c_str()));
   }
-  EXPECT_EQ(instance->purge_account("acct").value(), 1U);
+  EXPECT_EQ(instance->cache()->purge("acct").value(), 1U);
   EXPECT_TRUE(hits("/acct2/f"));
   EXPECT_FALSE(hits("/acct/f"));
   EXPECT_TRUE(hits("/acct/f")) << "the miss cached it again";
-  EXPECT_EQ(instance->purge_account("name with spaces that is longer than a key's part").value(), 1U);
-  EXPECT_EQ(instance->purge_account("nobody").value(), 0U);
-  config.cache.enabled = false;
-  config.cache.name_space = "without";
-  EXPECT_EQ(Instance::open(config).value()->purge_account("acct").error().code, ErrorCode::not_supported);
+  EXPECT_EQ(instance->cache()->purge("name with spaces that is longer than a key's part").value(), 1U);
+  EXPECT_EQ(instance->cache()->purge("nobody").value(), 0U);
 }
 
 TEST_F(InstanceTest, LogsSlowBackendCalls) {
@@ -339,14 +349,14 @@ TEST_F(InstanceTest, NoStaleReadAfterTurningCacheOffAndOn) {
   ASSERT_TRUE(opened_);
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");
-  ASSERT_TRUE(instance().set_cache_on(false));
+  cache().set_on(false);
   ASSERT_TRUE(write("/f", "two"));
   EXPECT_EQ(read("/f"), "two");
-  ASSERT_TRUE(instance().set_cache_on(true));
+  cache().set_on(true);
   EXPECT_EQ(read("/f"), "two");
-  ASSERT_TRUE(instance().new_epoch(Deadline::never()));
+  ASSERT_TRUE(cache().flush(Deadline::never()));
   EXPECT_EQ(read("/f"), "two");
-  EXPECT_TRUE(instance().check_provider(Deadline::in_ms(1'000)));
+  EXPECT_TRUE(cache().provider().health(Deadline::in_ms(1'000)));
   EXPECT_TRUE(instance().close(Deadline::in_ms(1'000)));
   EXPECT_TRUE(instance().close(Deadline::in_ms(1'000)));
 }
@@ -370,19 +380,30 @@ class OverlappingMounts : public InstanceTest {
   std::string directory_;
 };
 
-TEST_F(OverlappingMounts, ShareOneIdentityInAnyOrder) {
-  start(local("/inner", "/a/sub") + local("/innermost", "/a/sub/innermost") + local("/outer", "") +
-        local("/same", "/a/../a/sub"));
+TEST_F(OverlappingMounts, AreRejectedInOneConfiguration) {
+  const auto error_of = [&](const std::string& first, const std::string& second) {
+    const auto config =
+        parse_config("storage:\n  agfs:\n    mounts:\n" + local("/x", first) + local("/y", second), "t.yaml");
+    return config ? "" : config.error().message;
+  };
+  std::filesystem::create_directory_symlink("a/sub", directory_ + "/link");
+  EXPECT_TRUE(error_of("/a", "/a/sub").contains("/y overlaps that of /x"));
+  EXPECT_TRUE(error_of("/a/sub", "/a").contains("/y overlaps that of /x"));
+  EXPECT_TRUE(error_of("/a", "/link").contains("overlaps"));
+  EXPECT_EQ(error_of("/a", "/ab"), "");
+}
+
+TEST_F(OverlappingMounts, MountsOfOneDirectoryShareTheirEntries) {
+  start(local("/inner", "/a/sub") + local("/same", "/a/../a/sub"));
   ASSERT_TRUE(opened_) << opened_.error().message;
   EXPECT_TRUE(instance().warnings().empty());
   for (const MountStatus& mount : instance().mounts()) EXPECT_TRUE(mount.cached) << mount.path;
-  const std::vector<std::string> names = {"/outer/a/sub/innermost/f", "/inner/innermost/f", "/innermost/f",
-                                          "/same/innermost/f"};
+  const std::vector<std::string> names = {"/inner/innermost/f", "/same/innermost/f"};
   for (const std::string& writer : names) {
     ASSERT_TRUE(write(writer, "by " + writer));
     const uint64_t hits = instance().cache_report().hits;
     for (const std::string& reader : names) EXPECT_EQ(read(reader), "by " + writer) << reader;
-    EXPECT_EQ(instance().cache_report().hits, hits + names.size()) << "all four paths share one cache entry";
+    EXPECT_EQ(instance().cache_report().hits, hits + names.size()) << "both paths share one cache entry";
   }
   ASSERT_TRUE(instance().fs().remove_all(ctx_, P("/inner/innermost")));
   for (const std::string& reader : names) EXPECT_NE(read(reader), "by " + names.back()) << reader;

@@ -1,4 +1,4 @@
-// A random sequence of runs: with and without the cache, closed cleanly or killed, with nested mounts, a near cache,
+// A random sequence of runs: with and without the cache, closed cleanly or killed, with several mounts, a near cache,
 // prefetching, and external edits between runs. Every read must match the backend.
 #include <fmt/format.h>
 #include <signal.h>
@@ -9,8 +9,6 @@
 #include <optional>
 #include <random>
 
-#include "ragfs/backends/local/local_identity.h"
-#include "ragfs/base/file_io.h"
 #include "tests/recovery/instance_fixture.h"
 #include "tests/redis/redis_server.h"
 
@@ -36,11 +34,11 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
   std::string file() { return directory() + "/" + kNames[below(kNames.size())]; }
   std::string text() { return fmt::format("{:06}", below(1'000'000)); }  // fixed length
 
-  // Mounts the whole tree and, at random, two nested subdirectories.
+  // Mounts the tree up to three times.
   Config any_config() {
     std::string cache = fmt::format("      state_dir: {}/state\n      operation_timeout_ms: 2000\n", root);
     if (one_in(6)) cache += "      enabled: false\n";
-    if (one_in(2)) cache += "      prefetch: {enabled: true, cooldown_ms: 1000, busy_reads_per_second: 0}\n";
+    if (one_in(2)) cache += "      prefetch: {enabled: true, cooldown_ms: 1000}\n";
     if (one_in(3)) cache += "      warm_on_start: true\n";
     if (redis) {
       cache += fmt::format("      provider: redis\n      near_cache_bytes: {}\n      redis: {{endpoints: ['{}']}}\n",
@@ -51,36 +49,23 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
           "1MiB, min_free_bytes: 0}}}}\n",
           root);
     }
-    std::string mounts = mount("/all", "");
-    if (!one_in(3)) mounts += mount("/a", "/a");
-    if (!one_in(3)) mounts += mount("/b", "/a/b");
+    std::string mounts = mount("/all");
+    if (!one_in(3)) mounts += mount("/a");
+    if (!one_in(3)) mounts += mount("/b");
     const auto parsed =
         parse_config("storage:\n  agfs:\n    mounts:\n" + mounts + "    cache:\n" + cache, root + "/t.yaml");
     EXPECT_TRUE(parsed) << parsed.error().message;
     return *parsed;
   }
-  std::string mount(std::string_view path, std::string_view shown) {
-    return fmt::format("      - {{path: {}, type: localfs, durability: none, local_dir: {}/files{}{}}}\n", path, root,
-                       shown, one_in(8) ? ", cache: false" : "");
+  std::string mount(std::string_view path) {
+    return fmt::format("      - {{path: {}, type: localfs, durability: none, local_dir: {}/files{}}}\n", path, root,
+                       one_in(8) ? ", cache: false" : "");
   }
 
-  // Identifies the directory now at this path. A mount keeps using the directory that it opened.
-  std::string identity_of(const std::string& shown) const {
-    const std::string name = root + "/files" + shown;
-    const OwnedFd fd(PosixFiles::system(), PosixFiles::system().openat(AT_FDCWD, name.c_str(), O_PATH, 0));
-    return fd ? local_identity(PosixFiles::system(), fd.get(), name).value() : "none";
-  }
-  static std::string shown_at(std::string_view mount) { return mount == "/a" ? "/a" : mount == "/b" ? "/a/b" : ""; }
-
-  // Returns a path to the file through a random one of the mounts that contain it.
+  // Returns a path to the file through a random mount.
   Path place_of(const Instance& instance, const std::string& path) {
-    std::vector<std::string> places = {"/all" + path};
-    for (const MountStatus& mount : instance.mounts()) {
-      const std::string shown = shown_at(mount.path);
-      if (shown.empty() || !path.starts_with(shown + "/") || identity_of(shown) != opened[shown]) continue;
-      places.push_back(mount.path + path.substr(shown.size()));
-    }
-    return Path::parse(places[below(places.size())]).value();
+    const std::vector<MountStatus> mounts = instance.mounts();
+    return Path::parse(mounts[below(mounts.size())].path + path).value();
   }
 
   std::string backend_file(const std::string& path) const {
@@ -146,7 +131,6 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     if (!error) std::filesystem::last_write_time(name, time, error);
   }
 
-  std::map<std::string, std::string> opened;  // the identities of inner mounts' directories
   uint64_t seed = 0;
   std::mt19937_64 random;
   std::optional<redis_test::RedisServer> redis;
@@ -158,12 +142,11 @@ TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
   int runs_with_hits = 0;
   for (int run_index = 0; run_index < runs; ++run_index) {
     const Config config = any_config();
-    std::filesystem::create_directories(root + "/files/a/b");  // the mount points
+    std::filesystem::create_directories(root + "/files/a/b");
     random.discard(1);  // the child's random numbers do not advance this generator
     Child child([&](Child&) {
       auto instance = open(config);
       if (!instance) return 1;
-      for (const std::string shown : {"/a", "/a/b"}) opened[shown] = identity_of(shown);
       const size_t killed_at = one_in(3) ? below(kSteps) : kSteps;
       for (size_t step = 0; step < kSteps; ++step) {
         if (step == killed_at) (void)::kill(::getpid(), SIGKILL);

@@ -17,7 +17,7 @@ constexpr int64_t kDefaultHotKeys = 20;
 constexpr int64_t kMaxGraceMs = 3'600'000;
 constexpr int64_t kDrainWaitMs = 2'000;  // per call, so that a long grace period does not occupy a thread
 constexpr int64_t kHealthWaitMs = 5'000;
-constexpr int64_t kEpochChangeTimeoutMs = 10'000;  // unless the caller has a deadline
+constexpr int64_t kFlushTimeoutMs = 10'000;  // unless the caller has a deadline
 
 // One call of an operation. The accessors fail with invalid_argument and name the argument.
 struct AdminCall {
@@ -25,6 +25,8 @@ struct AdminCall {
   const Json& arguments;
   const Context& ctx;
   HostDetails details;
+
+  CacheLayer& cache() const { return *instance.cache(); }  // Admin::call() has checked it
 
   Result<std::string> text(const std::string& name) const {
     const auto found = arguments.find(name);
@@ -49,9 +51,7 @@ struct AdminCall {
     return fail(ErrorCode::invalid_argument, fmt::format("{} must be an integer from {} to {}", name, min, max));
   }
 
-  Deadline epoch_change_deadline() const {
-    return ctx.deadline.is_never() ? Deadline::in_ms(kEpochChangeTimeoutMs) : ctx.deadline;
-  }
+  Deadline flush_deadline() const { return ctx.deadline.is_never() ? Deadline::in_ms(kFlushTimeoutMs) : ctx.deadline; }
 };
 
 Result<Json> reply_if_done(const Result<void>& done, std::string_view message) {
@@ -68,26 +68,30 @@ Result<Json> admin_stats(const AdminCall& call) {
   return cache_stats_json(with_host_details(call.instance.cache_report(), call.details));
 }
 
-Result<Json> admin_on(const AdminCall& call) { return reply_if_done(call.instance.set_cache_on(true), "cache is on"); }
+Result<Json> admin_on(const AdminCall& call) {
+  call.cache().set_on(true);
+  return Json{{"message", "cache is on"}};
+}
 
 Result<Json> admin_off(const AdminCall& call) {
-  return reply_if_done(call.instance.set_cache_on(false), "cache is off");
+  call.cache().set_on(false);
+  return Json{{"message", "cache is off"}};
 }
 
 Result<Json> admin_flush(const AdminCall& call) {
-  return reply_if_done(call.instance.new_epoch(call.epoch_change_deadline()), "cache is empty");
+  return reply_if_done(call.cache().flush(call.flush_deadline()), "cache is empty");
 }
 
 Result<Json> admin_invalidate(const AdminCall& call) {
   const auto path = call.path();
   if (!path) return std::unexpected(path.error());
-  return reply_if_done(call.instance.invalidate(*path), "invalidated");
+  return reply_if_done(call.cache().invalidate(*path), "invalidated");
 }
 
 Result<Json> admin_verify(const AdminCall& call) {
   const auto path = call.path();
   if (!path) return std::unexpected(path.error());
-  const auto report = call.instance.verify_cache(call.ctx, *path);
+  const auto report = call.cache().verify(call.ctx, *path);
   if (!report) return std::unexpected(report.error());
   return Json{{"scanned_paths", report->scanned_paths}, {"objects", report->objects},
               {"unreadable", report->unreadable},       {"skipped_directories", report->skipped_directories},
@@ -99,12 +103,11 @@ Result<Json> admin_top(const AdminCall& call) {
   if (!path) return std::unexpected(path.error());
   const auto limit = call.integer("limit", 1, Admin::kMaxHotKeys, kDefaultHotKeys);
   if (!limit) return std::unexpected(limit.error());
-  auto keys = call.instance.hot_keys(*path, static_cast<size_t>(*limit) + 1);
-  if (!keys) return std::unexpected(keys.error());
-  const bool more = keys->size() > static_cast<size_t>(*limit);
-  if (more) keys->pop_back();
+  auto keys = call.cache().hot_keys(*path, static_cast<size_t>(*limit) + 1);
+  const bool more = keys.size() > static_cast<size_t>(*limit);
+  if (more) keys.pop_back();
   Json list = Json::array();
-  for (const HotKey& key : *keys) {
+  for (const HotKey& key : keys) {
     Json entry = json_with_name("path", key.path);
     entry["kind"] = key.kind == ObjectKind::file ? "file" : "listing";
     entry["reads"] = key.reads;
@@ -120,13 +123,13 @@ Result<WarmReport> load_selected(const AdminCall& call) {
   if (!load) return std::unexpected(load.error());
   const auto token = call.arguments.contains("token") ? call.text("token") : Result<std::string>();
   if (!token) return std::unexpected(token.error());
-  if (*load == "subtree") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::load);
-  if (*load == "listings") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::count);
-  if (*load == "check") return call.instance.warm_subtree(call.ctx, *path, *token, WarmPass::check);
+  if (*load == "subtree") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::load);
+  if (*load == "listings") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::count);
+  if (*load == "check") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::check);
   if (*load != "hot_keys")
     return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
   if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
-  return call.instance.warm_cache(call.ctx, *path);
+  return call.cache().warm(call.ctx, *path);
 }
 
 Result<Json> admin_warm(const AdminCall& call) {
@@ -151,7 +154,7 @@ Result<Json> admin_purge(const AdminCall& call) {
   if (account->contains('/')) {
     return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
   }
-  const auto erased = call.instance.purge_account(*account, call.ctx.deadline);
+  const auto erased = call.cache().purge(*account, call.ctx.deadline);
   if (!erased) return std::unexpected(erased.error());
   return Json{{"erased", *erased}};
 }
@@ -172,32 +175,29 @@ struct NamedDisk {
   std::string directory;
 };
 
-// Resolves the argument "directory", which is a path or a position. Errors: invalid_argument, not_found, not_supported.
+// Resolves the argument "directory", which is a path or a position. Errors: invalid_argument, not_found.
 Result<NamedDisk> find_disk(const AdminCall& call) {
   const auto name = call.text("directory");
   if (!name) return std::unexpected(name.error());
-  const auto disks = call.instance.disks();
-  if (!disks) return std::unexpected(disks.error());
+  const auto disks = call.cache().provider().disks();
   const auto normal = [](const std::string& path) { return std::filesystem::path(path + "/").lexically_normal(); };
-  for (size_t position = 0; position < disks->size(); ++position) {
-    const std::string& directory = (*disks)[position].directory;
+  for (size_t position = 0; position < disks.size(); ++position) {
+    const std::string& directory = disks[position].directory;
     if (normal(*name) == normal(directory) || *name == std::to_string(position)) return NamedDisk{position, directory};
   }
   return fail_client_safe(ErrorCode::not_found,
                           fmt::format("{} is not a cache disk of this process; see `ragfs disk list`", *name));
 }
 
-Result<Json> current_disk_json(const AdminCall& call, size_t position) {
-  const auto disks = call.instance.disks();
-  if (!disks) return std::unexpected(disks.error());
-  return disk_json(disks->at(position), position, call.details);
+Json current_disk_json(const AdminCall& call, size_t position) {
+  const auto disks = call.cache().provider().disks();
+  return disk_json(disks.at(position), position, call.details);
 }
 
 Result<Json> admin_disks(const AdminCall& call) {
-  const auto disks = call.instance.disks();
-  if (!disks) return std::unexpected(disks.error());
+  const auto disks = call.cache().provider().disks();
   Json list = Json::array();
-  for (const ProviderDisk& disk : *disks) list.push_back(disk_json(disk, list.size(), call.details));
+  for (const ProviderDisk& disk : disks) list.push_back(disk_json(disk, list.size(), call.details));
   return Json{{"disks", std::move(list)}};
 }
 
@@ -208,22 +208,21 @@ Result<Json> admin_drain(const AdminCall& call) {
   const auto disk = find_disk(call);
   if (!disk) return std::unexpected(disk.error());
   const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kDrainWaitMs));
-  const auto drained = call.instance.drain_disk(disk->directory, *grace_ms, until);
+  const auto drained = call.cache().provider().drain_disk(disk->directory, *grace_ms, until);
   if (!drained && drained.error().code != ErrorCode::timeout) return std::unexpected(drained.error());
-  auto json = current_disk_json(call, disk->position);
-  if (!json) return json;
-  return Json{{"can_unmount", drained.has_value()}, {"disk", *json}};
+  return Json{{"can_unmount", drained.has_value()}, {"disk", current_disk_json(call, disk->position)}};
 }
 
 Result<Json> admin_attach(const AdminCall& call) {
   const auto disk = find_disk(call);
   if (!disk) return std::unexpected(disk.error());
-  const auto attached = call.instance.attach_disk(disk->directory, call.ctx.deadline);
+  const auto attached = call.cache().provider().attach_disk(disk->directory, call.ctx.deadline);
   if (!attached) return std::unexpected(attached.error());
   return current_disk_json(call, disk->position);
 }
 
 enum class AdminKind : uint8_t {
+  report,  // the only kind that works without a configured cache
   query,
   disk_command,
   cache_command,  // would succeed without any effect in a process that cannot use the cache
@@ -236,8 +235,8 @@ struct AdminOperation {
 };
 
 constexpr AdminOperation kAdminOperations[] = {
-    {"health", AdminKind::query, admin_health},
-    {"cache/stats", AdminKind::query, admin_stats},
+    {"health", AdminKind::report, admin_health},
+    {"cache/stats", AdminKind::report, admin_stats},
     {"cache/top", AdminKind::query, admin_top},
     {"cache/on", AdminKind::cache_command, admin_on},
     {"cache/off", AdminKind::cache_command, admin_off},
@@ -263,7 +262,8 @@ Admin::Admin(Instance& instance, const LatencyHistogram* request_latency)
 
 bool Admin::is_query(std::string_view operation) {
   const AdminOperation* const found = find_operation(operation);
-  return operation == "status" || (found != nullptr && found->kind == AdminKind::query);
+  return operation == "status" ||
+         (found != nullptr && (found->kind == AdminKind::report || found->kind == AdminKind::query));
 }
 
 Result<Json> Admin::call(std::string_view operation, const Json& arguments, const Context& ctx,
@@ -275,6 +275,10 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
   if (found == nullptr) {
     return fail(ErrorCode::not_supported,
                 fmt::format("unknown operation {}; use the same version of RAGFS as the process", operation));
+  }
+  const CacheLayer* const cache = instance_.cache();
+  if (found->kind != AdminKind::report && (cache == nullptr || !cache->configured())) {
+    return fail(ErrorCode::not_supported, "no cache is configured");
   }
   if (found->kind == AdminKind::cache_command && instance_.cache_report().availability == "off") {
     return fail_client_safe(ErrorCode::unavailable,

@@ -74,7 +74,7 @@ Json backend_json(const Instance& instance, const CacheReport& report) {
   return {{"requests", requests}, {"latency", histogram_json(latency)}};
 }
 
-Json tiers_json(const Instance& instance, const CacheReport& report, HostDetails details) {
+Json tiers_json(const CacheReport& report, HostDetails details) {
   Json tiers = Json::array();
   const auto add = [&](std::string_view kind, std::string_view name, std::string_view state, uint64_t objects,
                        uint64_t used_bytes, uint64_t capacity_bytes) {
@@ -97,7 +97,7 @@ Json tiers_json(const Instance& instance, const CacheReport& report, HostDetails
   add_memory("near", "near_");
   add_memory("memory", "dram_");
   size_t position = 0;
-  for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
+  for (const ProviderDisk& disk : report.disks) {
     const std::string name = details == HostDetails::shown ? disk.directory : std::to_string(position++);
     add("disk", name, disk.state_name(), disk.objects, disk.used_bytes, disk.capacity_bytes);
   }
@@ -165,7 +165,7 @@ Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHisto
             {"hits", report.hits},
             {"misses", report.misses}}},
           {"backend", backend_json(instance, report)},
-          {"tiers", tiers_json(instance, report, details)}};
+          {"tiers", tiers_json(report, details)}};
 }
 
 }  // namespace ragfs

@@ -68,7 +68,7 @@ void serve_control_connection(const Admin& admin, ControlConnection& connection)
 std::vector<RecordedMount> recorded_mounts(const Instance& instance) {
   std::vector<RecordedMount> mounts;
   for (const MountStatus& mount : instance.mounts()) {
-    const std::shared_ptr<const FileSystem> backend = mount.backend.lock();
+    const std::shared_ptr<const Backend> backend = mount.backend.lock();
     if (backend != nullptr) mounts.push_back({mount.path, mount.type, mount.detail, backend->traits().identity});
   }
   return mounts;
@@ -90,12 +90,7 @@ class ControlSocket::Server {
     wake_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
     if (!wake_) return std::unexpected(error_from_errno(errno, "eventfd"));
     if (auto listening = listen(); !listening) return listening;
-    try {
-      thread_ = Thread([this] { run(); });
-    } catch (const std::system_error& error) {
-      return fail(ErrorCode::io, fmt::format("cannot start a thread: {}", error.what()));
-    }
-    return {};
+    return thread_.start("ragfs-control", [this] { run(); });
   }
 
   // Concurrent calls may finish in any order, so each one repeats until what it has written is still true.
@@ -219,7 +214,7 @@ class ControlSocket::Server {
     ControlConnection& connection = connections_.emplace_back();
     connection.fd = std::move(fd);
     connection.fd_guard = close_on_fork(connection.fd.get());
-    connection.thread = Thread([this, &connection] { serve_control_connection(admin_, connection); });
+    connection.thread = Thread("ragfs-admin", [this, &connection] { serve_control_connection(admin_, connection); });
     return true;
   }
 

@@ -7,16 +7,15 @@
 #include <initializer_list>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/base/random.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/json/json.h"
 #include "ragfs/runtime/caching/cached_mount.h"
-#include "ragfs/runtime/caching/local_mounts.h"
 #include "ragfs/runtime/caching/process_cache.h"
-#include "ragfs/runtime/caching/tree_watch.h"
 
 namespace ragfs {
 namespace {
@@ -27,7 +26,6 @@ CachePolicyConfig policy_config(const CacheConfig& cache) {
   CachePolicyConfig out;
   out.max_file_size_bytes = cache.max_file_size_bytes;
   out.max_listing_bytes = cache.max_listing_bytes;
-  out.write_admission = cache.write_admission == "all" ? WriteAdmission::all : WriteAdmission::read_before;
   out.cacheable_prefixes = cache.cacheable_prefixes;
   out.bypass_prefixes = cache.bypass_prefixes;
   out.bypass_globs = cache.bypass_globs;
@@ -65,12 +63,37 @@ Config config_for_child(Config config) {
 // The backend keeps the files that it has opened. The watcher, the presence locks and a child of fork() open them by
 // name later, when the working directory or a symlink may have changed.
 MountedTree with_canonical_paths(MountedTree tree) {
+  if (const LocalRoot* root = tree.backend->services().local_root) tree.config.local_dir = root->path();
   for (std::string* path : {&tree.config.local_dir, &tree.config.sql.db_path}) {
     std::error_code error;
     const std::filesystem::path resolved = std::filesystem::canonical(*path, error);
     if (!error) *path = resolved;
   }
   return tree;
+}
+
+// Gives `tree` and `config` the backend identity that `root` has now. Turns the cache off if there is none.
+void relocate_mount(const LocalRoot& root, MountedTree& tree, CachedMountConfig& config) {
+  auto opened = LocalBackend::open({.root_dir = root.path()});
+  if (!opened || !root.check(PathView())) {
+    config.enabled = false;
+    return;
+  }
+  config.identity = (*opened)->traits().identity;
+  tree = with_canonical_paths({tree.config, *std::move(opened)});
+}
+
+SlowCalls log_slow_calls(const std::shared_ptr<Log>& log, int64_t threshold_ms, const Path& mount) {
+  SlowCalls slow;
+  slow.threshold_ns = threshold_ms * 1'000'000;
+  slow.on_slow_call = [log, mount](std::string_view operation, PathView path, int64_t took_ns, const Error* error) {
+    const Result<Path> absolute = Path::concat(mount, path);
+    log->write_rate_limited(
+        LogLevel::warn, fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
+                                    log_value(absolute ? absolute->view().text() : path.text()), took_ns / 1'000'000,
+                                    error ? kind_name(error->code) : "ok"));
+  };
+  return slow;
 }
 
 // Grants no log, so that reads revalidate and mutations fail.
@@ -143,7 +166,6 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   count("error", errors);
   count("provider_bypassed", calls.shed);
   count("breaker_opened", calls.opened);
-  count("breaker_probe", calls.probes);
   count("bypass_ms", calls.open_ns / 1'000'000);
   report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
   report.retry_pending = domain.invalidation_worker().pending();
@@ -176,7 +198,7 @@ CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<
       process_(std::move(process)),
       fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
         abandon(&process_mutex_, &process_);
-        unwrapped_counts_.clear();
+        removed_counts_.clear();
       }) {}
 
 CacheLayer::~CacheLayer() {
@@ -207,38 +229,35 @@ std::shared_ptr<ProcessCache> CacheLayer::process() const {
   return process_ = std::move(joined).value();
 }
 
-CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount, const Path& path) const {
+CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
+  const Path& path = mount.path;
+  const BackendServices& services = mount.backend->services();
   const FileSystemTraits& traits = mount.backend->traits();
   CachedMountConfig config;
   config.mount_path = path.text();
-  if (const auto& outer = mount.location.tree.backend) config.identity = outer->traits().identity;
-  config.identity_prefix = mount.location.prefix;
-  config.enabled = configured() && mount.config->cache && !traits.identity.empty();
+  config.enabled = configured() && mount.config.cache && !traits.identity.empty();
   config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
-  config.revalidate_ms = traits.process_local ? 0 : mount.config->revalidate_ms;
-  if (mount.config->type == "localfs" && !mount.config->watch) {
+  config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
+  if (services.local_root != nullptr && !mount.config.watch) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
-  if (mount.config->watch) config.key_lister = std::dynamic_pointer_cast<KeyLister>(mount.backend);
+  if (mount.config.watch) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
-  config.cached_walks = mount.config->cached_walks;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
-  const bool repeats_hit = mount.config->watch && !config.use.shared;
-  config.cached_grep =
-      mount.config->cached_grep.value_or(traits.recursive_listing || (is_database(traits) && repeats_hit));
+  const bool repeats_hit = mount.config.watch && !config.use.shared;
+  config.cached_grep = mount.config.cached_grep.value_or(traits.recursive_listing || (traits.database && repeats_hit));
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
-  config.has_markers = mount.config->s3.directory_marker_mode != "none";
+  config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.policy = policy_config(config_.cache);
-  for (const std::string& prefix : mount.config->bypass_prefixes) {
+  for (const std::string& prefix : mount.config.bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
   }
-  config.slow_calls = slow_calls(path);
   return config;
 }
 
 MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
   const std::shared_ptr<ProcessCache> process = this->process();
-  const std::shared_ptr<CoherenceDomain> domain = ProcessCache::share_domain(process);
+  const std::shared_ptr<CoherenceDomain> domain = process->share_domain();
   const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
   CachedMountConfig config = plan.config;
   config.enabled = config.enabled && process->caches() && !closed_;
@@ -254,11 +273,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   if (config.use.shared) {
     cache.coordinator().set_unwatched("cache.shared is set");
   } else if (plan.watches) {
-    parts.watch = process->watch_of(cache.identity().identity_hash, [&] {
-      return std::make_shared<TreeWatch>(
-          std::make_shared<CachedFileSystem>(plan.tree.backend, domain, CachedMountConfig()),
-          local_root_of(*plan.tree.backend)->path(), plan.tree.backend->traits().identity);
-    });
+    parts.watch = process->watch_of(plan.tree.backend);
   }
   mode_log->start(/*is_quiet=*/!plan.tree.config.watch);
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
@@ -280,56 +295,51 @@ MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   return parts;
 }
 
-Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, std::shared_ptr<FileSystem> backend,
-                                                     const Path& path, bool& cached,
-                                                     std::vector<std::string>& warnings) {
-  const MountPlan plan{
-      .backend = backend,
-      .tree = with_canonical_paths(mount.location.tree.backend ? mount.location.tree
-                                                               : MountedTree{*mount.config, mount.backend}),
-      .config = mount_config(mount, path),
-      .watches = local_root_of(*mount.backend) != nullptr && mount.config->watch};
-  if (auto valid = plan.config.validate(); !valid) return std::unexpected(valid.error());
+Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warnings) {
+  LocalRoot* const root = mount.backend->services().local_root;
+  const auto backend = std::make_shared<BackendFileSystem>(
+      mount.backend, log_slow_calls(log_, config_.log.slow_operation_ms, mount.path));
+  const MountPlan plan{.backend = backend,
+                       .tree = with_canonical_paths({mount.config, mount.backend}),
+                       .config = mount_config(mount),
+                       .watches = root != nullptr && mount.config.watch};
+  if (auto valid = plan.config.validate(); !valid) return valid;
   auto source = make_log_source(plan.tree, config_.cache, log_);
   if (!source) return std::unexpected(std::move(source.error()));
   MountCache parts = open_mount(plan, *std::move(source));
-  cached = plan.config.enabled && process()->caches() && !closed_;
+
+  mount.uses_cache = plan.config.enabled && process()->caches() && !closed_;
   if (const CoordinationStatus status = parts.file_system->coordinator().status();
-      cached && !plan.config.use.shared && needs_warning(status)) {
-    warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", path.text(), status.reason));
+      mount.uses_cache && !plan.config.use.shared && needs_warning(status)) {
+    warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", mount.path.text(), status.reason));
   }
-  LocalRoot* const root = local_root_of(*mount.backend);
-  auto wrapped = std::make_shared<CachedMount>(std::move(backend), root, std::move(parts),
-                                               [this, plan, root] { return reopen_mount(plan, root); });
-  const ForkSafeLock lock(mutex_);
-  mounts_.push_back({path, wrapped, cached});
-  return wrapped;
+  if (mount.uses_cache && mount.is_added_after_start) parts.file_system->suspect(PathView());
+  mount.backend_calls = std::shared_ptr<const OperationStats>(backend, &backend->stats());
+  mount.cache = std::make_shared<CachedMount>(backend, root, std::move(parts),
+                                              [this, plan, root] { return reopen_mount(plan, root); });
+  return {};
 }
 
-SlowCalls CacheLayer::slow_calls(const Path& mount) const {
-  SlowCalls slow;
-  slow.threshold_ns = config_.log.slow_operation_ms * 1'000'000;
-  slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
-                                          const Error* error) {
-    const Result<Path> absolute = Path::concat(mount, path);
-    log->write_rate_limited(
-        LogLevel::warn, fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
-                                    log_value(absolute ? absolute->view().text() : path.text()), took_ns / 1'000'000,
-                                    error ? kind_name(error->code) : "ok"));
-  };
-  return slow;
+void CacheLayer::add(const OpenedMount& mount) {
+  {
+    const ForkSafeLock lock(mutex_);
+    mounts_.push_back({mount.path, mount.cache, mount.uses_cache});
+  }
+  // set_on() or close() may have run since wrap().
+  if (mount.uses_cache) mount.cache->cache()->set_enabled(on_);
+  if (closed_) mount.cache->stop_caching(Deadline::in_ms(0));
 }
 
-void CacheLayer::unwrap(const FileSystem* wrapped) {
+void CacheLayer::remove(const CachedMount& wrapped) {
   const std::vector<Mount> before = mounts();  // keeps the mount alive until the lock is released
-  const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == wrapped; };
+  const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == &wrapped; };
   const auto found = std::ranges::find_if(before, is_it);
   if (found == before.end()) return;
   const std::shared_ptr<CachedFileSystem> cache = found->file_system->cache();
   const ForkSafeLock lock(mutex_);
   if (std::erase_if(mounts_, is_it) == 0) return;
-  unwrapped_counts_.resize(kCacheCounterCount);
-  for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += cache->count(static_cast<CacheCounter>(i));
+  removed_counts_.resize(kCacheCounterCount);
+  for (size_t i = 0; i < kCacheCounterCount; ++i) removed_counts_[i] += cache->count(static_cast<CacheCounter>(i));
 }
 
 std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
@@ -358,6 +368,7 @@ CacheReport CacheLayer::report() const {
   report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
   report.state = breaker_state_name(domain.provider().state());
   report.provider_metrics = process->provider().metrics();
+  report.disks = process->provider().disks();
   if (const NearTier* near = domain.near()) {
     for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
   }
@@ -369,9 +380,9 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
   std::vector<Mount> mounts;
   std::vector<uint64_t> totals;
   {
-    const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
+    const ForkSafeLock lock(mutex_);  // so that a concurrent remove() is counted exactly once
     mounts = mounts_;
-    totals = unwrapped_counts_;
+    totals = removed_counts_;
   }
   totals.resize(kCacheCounterCount);
   for (const Mount& mount : mounts) {
@@ -405,9 +416,9 @@ void CacheLayer::set_on(bool on) {
   }
 }
 
-Result<void> CacheLayer::new_epoch(Deadline deadline) {
+Result<void> CacheLayer::flush(Deadline deadline) {
   for (const Mount& mount : mounts()) (void)mount.file_system->cache();  // a child has to mount them first
-  return process()->domain().new_epoch(deadline);
+  return process()->domain().flush(deadline);
 }
 
 void CacheLayer::suspect(PathView path) {
@@ -508,17 +519,7 @@ Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) 
   return process()->domain().tiers().purge_account(account, deadline);
 }
 
-Result<std::vector<ProviderDisk>> CacheLayer::disks() const { return process()->provider().disks(); }
-
-Result<void> CacheLayer::drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) {
-  return process()->provider().drain_disk(directory, grace_ms, deadline);
-}
-
-Result<void> CacheLayer::attach_disk(std::string_view directory, Deadline deadline) {
-  return process()->provider().attach_disk(directory, deadline);
-}
-
-Result<void> CacheLayer::check(Deadline deadline) { return process()->provider().health(deadline); }
+CacheProvider& CacheLayer::provider() const { return process()->provider(); }
 
 std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
   return [weak = std::weak_ptr<ProcessCache>(process())](Deadline deadline) -> Result<void> {
@@ -528,31 +529,6 @@ std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
     if (healthy) (void)process->domain().provider().is_available();
     return healthy;
   };
-}
-
-Result<std::string> CacheLayer::try_provider(Deadline deadline) {
-  CacheProvider& provider = process()->provider();
-  // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
-  std::string engine_info;
-  for (const ProviderMetric& metric : provider.metrics()) {
-    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
-  }
-  const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
-  const std::string value(4096, 'v');
-  if (auto put = provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline); !put) {
-    return std::unexpected(put.error());
-  }
-  const GetResult stored = provider.get(key, deadline);
-  if (!stored) return std::unexpected(stored.error());
-  if (!stored->has_value() || (*stored)->view() != value) {
-    return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
-  }
-  if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
-  return engine_info;
-}
-
-std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
-  return process()->provider().warnings(deadline);
 }
 
 Result<void> CacheLayer::close(Deadline deadline) {

@@ -15,19 +15,19 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/log.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/prefetch/hot_keys.h"
 #include "ragfs/cache/prefetch/warm_report.h"
+#include "ragfs/cache/stats/hot_keys.h"
 #include "ragfs/cache/verify_report.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/error.h"
-#include "ragfs/file_system.h"
-#include "ragfs/fs/exception_barrier.h"
+#include "ragfs/fs/operation_stats.h"
 #include "ragfs/path.h"
 #include "ragfs/provider.h"
 #include "ragfs/runtime/caching/log_sources.h"
@@ -35,7 +35,6 @@
 namespace ragfs {
 
 class CachedMount;
-class LocalRoot;
 class ProcessCache;
 struct CachedMountConfig;
 struct MountCache;
@@ -77,23 +76,25 @@ struct CacheReport {
   uint64_t inflight_active = 0;  // backend reads that other callers can share
   uint64_t retry_pending = 0;    // failed deletes that wait for a retry
   std::vector<ProviderMetric> provider_metrics;
+  std::vector<ProviderDisk> disks;
   uint64_t hits = 0;
   uint64_t misses = 0;
   std::string availability;
 };
 
-// Cache keys consist of a backend identity and a path. A mount that lies inside the storage of another mount uses the
-// identity of the outer one, so that both have the same key for a file.
-struct IdentityLocation {
-  MountedTree tree;          // of the outermost enclosing mount; without a backend, the mount itself is the tree
-  std::string prefix = "/";  // the backend's root, relative to the root of the tree
-};
-
 // A backend that is open but not yet mounted.
 struct OpenedMount {
-  const MountConfig* config;
-  std::shared_ptr<FileSystem> backend;
-  IdentityLocation location;
+  MountConfig config;
+  Path path;
+  std::shared_ptr<Backend> backend;
+  // Its entries are then revalidated once: the cache may hold some from an earlier mount of the same storage, and other
+  // programs may have changed the files since then.
+  bool is_added_after_start = false;
+
+  // Set by CacheLayer::wrap(), which a control backend skips.
+  std::shared_ptr<CachedMount> cache = {};
+  std::shared_ptr<const OperationStats> backend_calls = {};
+  bool uses_cache = false;
 };
 
 class CacheLayer {
@@ -110,36 +111,43 @@ class CacheLayer {
 
   // False if the configuration disables the cache.
   bool configured() const { return config_.cache.enabled && config_.cache.provider != "disabled"; }
-  // Returns `backend`, which is mount.backend or a wrapper of it, with the cache in front. An uncached mount is wrapped
-  // too, because its mutations must be announced. Sets `cached` if the mount uses the cache. If its hits need
-  // revalidation, `warnings` gives the reason. Errors: config.
-  Result<std::shared_ptr<FileSystem>> wrap(const OpenedMount& mount, std::shared_ptr<FileSystem> backend,
-                                           const Path& path, bool& cached, std::vector<std::string>& warnings);
-
-  // Removes the result of wrap() after an unmount. Its counters remain part of the totals in CacheReport::counters.
-  void unwrap(const FileSystem* wrapped);
+  // Puts the cache in front of the backend. An uncached mount is wrapped too, because its mutations must be announced.
+  // If its hits need revalidation, `warnings` gives the reason. Errors: config.
+  Result<void> wrap(OpenedMount& mount, std::vector<std::string>& warnings);
+  // Includes a wrapped mount in the reports and commands. After remove(), its counters remain part of the totals.
+  void add(const OpenedMount& mount);
+  void remove(const CachedMount& wrapped);
 
   CacheReport report() const;
-  // Returns a function like check() that may outlive this object. If the provider responds, it also lets the circuit
-  // breaker close, which otherwise waits for the next read.
+  // Valid as long as this object, but not across fork().
+  CacheProvider& provider() const;
+  // Returns a health check of the provider that may outlive this object. If the provider responds, it also lets the
+  // circuit breaker close, which otherwise waits for the next read.
   std::function<Result<void>(Deadline)> health_check() const;
-  // Instance documents the following commands. Paths are absolute paths in the mount table.
+
+  // --- Commands. Paths are absolute paths in the mount table. ---
+
+  // While the cache is off, reads go to the backends. Mutations still invalidate, so it is safe to turn it on again.
   void set_on(bool on);
-  Result<void> new_epoch(Deadline deadline);
+  // Invalidates every entry of the mounted trees, in all processes. Errors: timeout, unavailable, cache_not_updated.
+  Result<void> flush(Deadline deadline);
+  // Invalidates `path` and everything below it. Errors: timeout.
   Result<void> invalidate(PathView path);
   // Makes this process revalidate its entries at and below `path` once.
   void suspect(PathView path);
+  // Compares the entries at and below `path` with the backends, and invalidates those that differ.
+  // Errors: not_found; timeout.
   Result<VerifyReport> verify(const Context& ctx, PathView path);
+  // The most frequently read paths at and below `path`, hottest first. Reads of the previous run count less.
   std::vector<HotKey> hot_keys(PathView path, size_t limit);
+  // Reads the hot keys that are not cached. Errors: timeout.
   Result<WarmReport> warm(const Context& ctx, PathView path);
+  // One short step of loading all listings and files at and below `path`. `token` is empty at first and then
+  // WarmReport::next. Errors: those of read_dir(); invalid_argument.
   Result<WarmReport> warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass);
-  Result<uint64_t> purge(std::string_view account, Deadline deadline);
-  Result<std::vector<ProviderDisk>> disks() const;
-  Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline);
-  Result<void> attach_disk(std::string_view directory, Deadline deadline);
-  Result<void> check(Deadline deadline);                // runs the provider's health check
-  Result<std::string> try_provider(Deadline deadline);  // stores, reads and erases a test value
-  std::vector<std::string> provider_warnings(Deadline deadline);
+  // Erases the entries of an account (the first name below a mount) from all tiers, and returns the number of copies.
+  // Errors: not_supported if the provider cannot scan; timeout and those of the provider, which may leave some entries.
+  Result<uint64_t> purge(std::string_view account, Deadline deadline = Deadline::never());
   Result<void> close(Deadline deadline);
 
  private:
@@ -152,13 +160,11 @@ class CacheLayer {
   CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process);
   // Blocks at its first call in a child of fork().
   std::shared_ptr<ProcessCache> process() const;
-  CachedMountConfig mount_config(const OpenedMount& mount, const Path& path) const;
+  CachedMountConfig mount_config(const OpenedMount& mount) const;
   // `source` may be nullptr, as returned by make_log_source().
   MountCache open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source);
-  // For a child of fork(), or after `root` has changed. `root` is nullptr unless the backend is a localfs.
+  // For a child of fork(), or after `root` has changed. `root` is nullptr unless the backend has one.
   MountCache reopen_mount(MountPlan plan, LocalRoot* root);
-  // Returns the threshold and the callback that log the slow backend calls of a mount.
-  SlowCalls slow_calls(const Path& mount) const;
   std::vector<Mount> mounts() const;
   void report_mounts(ProcessCache& process, CacheReport& report) const;
   // Calls `visit` for the mount that contains `path`, with the relative path, and for each mount below, with its root.
@@ -171,7 +177,7 @@ class CacheLayer {
   std::atomic<bool> closed_{false};
   mutable Mutex mutex_;
   std::vector<Mount> mounts_ RAGFS_GUARDED_BY(mutex_);
-  std::vector<uint64_t> unwrapped_counts_ RAGFS_GUARDED_BY(mutex_);  // by CacheCounter; empty until an unmount
+  std::vector<uint64_t> removed_counts_ RAGFS_GUARDED_BY(mutex_);  // by CacheCounter; empty until an unmount
   std::atomic<bool> on_{true};
   const ForkGuard fork_guard_;
 };

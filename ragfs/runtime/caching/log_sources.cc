@@ -23,11 +23,12 @@ constexpr int64_t kLogConnections = 4;
 
 // Another process may mount a parent directory or a shorter S3 prefix, and reach the same files under another identity.
 // The presence locks detect it through `enclosing`.
-HostTree host_tree_of(const MountConfig& config, const std::string& identity) {
+HostTree host_tree_of(const MountConfig& config, const Backend& backend) {
+  const std::string& identity = backend.traits().identity;
   // The namespace is not part of the hash, so that all processes of a tree use one log.
   HostTree tree{.tree_hash = hash64(identity), .identity_hash = hash64(identity)};
   std::error_code error;
-  if (config.type == "localfs") {
+  if (backend.services().local_root != nullptr) {
     const std::string resolved = std::filesystem::canonical(config.local_dir, error);
     const std::string& directory = tree.directories[tree.identity_hash] = error ? config.local_dir : resolved;
     for (const EnclosingDirectory& outer : enclosing_directories(directory)) {
@@ -45,7 +46,7 @@ HostTree host_tree_of(const MountConfig& config, const std::string& identity) {
     tree.directories[tree.identity_hash] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
   }
   if constexpr (feature::kS3.built) {
-    if (config.type != "s3fs") return tree;
+    if (!identity.starts_with("s3:")) return tree;
     // Mounts of one prefix with different key encodings have different identities, but must see each other's locks.
     for (const std::string& prefix : s3::storage_prefixes(identity)) tree.enclosing.push_back(hash64(prefix));
     tree.identity_hash = tree.enclosing.back();
@@ -77,8 +78,8 @@ Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, cons
                                                    std::shared_ptr<Log> log) {
   const FileSystemTraits& traits = tree.backend->traits();
   if (traits.process_local || traits.identity.empty()) return nullptr;
-  RecordLogOptions options{.store = std::dynamic_pointer_cast<EpochStore>(tree.backend),
-                           .tree = host_tree_of(tree.config, traits.identity),
+  RecordLogOptions options{.store = std::shared_ptr<EpochStore>(tree.backend, tree.backend->services().epoch_store),
+                           .tree = host_tree_of(tree.config, *tree.backend),
                            .read_lease_ms = cache.coordination.read_lease_ms,
                            .single_host = cache.coordination.single_host,
                            .is_short_lived = !tree.config.watch};
@@ -86,7 +87,7 @@ Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, cons
     log->write(LogLevel::warn, fmt::format("action=unannounced_writes mount={} reason={}", log_value(mount),
                                            dump(Json(std::string(reason)))));
   };
-  if (options.store == nullptr || !options.store->has_epoch_record()) {
+  if (options.store == nullptr) {
     return make_host_log_source(std::move(options.tree));
   }
   if (const RedisSection* const server = cache.coordination_redis()) {

@@ -6,18 +6,18 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/log.h"
 #include "ragfs/config.h"
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/error.h"
-#include "ragfs/file_system.h"
 
 namespace ragfs {
 
 // The stored files that one backend identity names. Cache keys and log entries use paths relative to its root.
 struct MountedTree {
-  MountConfig config;                   // of the mount whose root is the tree's root
-  std::shared_ptr<FileSystem> backend;  // of that mount, without any wrapper
+  MountConfig config;
+  std::shared_ptr<Backend> backend;
 };
 
 // Returns nullptr if no other process can reach the tree. Sends no request.

@@ -8,10 +8,12 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/backend.h"
 #include "ragfs/cache/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/runtime/caching/tree_watch.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs {
@@ -56,17 +58,12 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
   out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
-  out.verify_inherited = cache.inherited == "verify";
-  out.verify_dram = cache.verify_dram == "off"      ? VerifyDram::off
-                    : cache.verify_dram == "always" ? VerifyDram::always
-                                                    : VerifyDram::sample;
   out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
   out.prefetch.remote_abstracts_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
   out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);
   out.prefetch.cooldown_ms = cache.prefetch.cooldown_ms;
-  out.prefetch.busy_reads_per_second = static_cast<uint64_t>(cache.prefetch.busy_reads_per_second);
   out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;
   out.hot_keys = cache.hot_keys;
   out.warm_on_start = cache.warm_on_start && cache.hot_keys && wants_cache(cache);
@@ -85,8 +82,8 @@ std::string registry_key(const Config& config) {
     const std::string key = path.substr(prefix.size());
     const bool domain = key == "namespace" || key == "provider" || key == "failure_mode" ||
                         key == "default_ttl_seconds" || key == "near_cache_bytes" || key == "state_dir" ||
-                        key == "shared" || key == "inherited" || key == "verify_dram" || key == "hot_keys" ||
-                        key == "warm_on_start" || key == "operation_timeout_ms" || key == "sdk_concurrency";
+                        key == "shared" || key == "hot_keys" || key == "warm_on_start" ||
+                        key == "operation_timeout_ms" || key == "sdk_concurrency";
     if (domain || key.starts_with("prefetch.") || key.starts_with("coordination.") ||
         key.starts_with(cache.provider + ".")) {
       text += fmt::format("{}={}\n", key, field_value_text(field, owner));
@@ -222,16 +219,17 @@ Result<void> ProcessCache::leave(Deadline deadline) {
   return closed;
 }
 
-std::shared_ptr<TreeWatch> ProcessCache::watch_of(uint64_t identity_hash,
-                                                  const std::function<std::shared_ptr<TreeWatch>()>& create) {
+std::shared_ptr<TreeWatch> ProcessCache::watch_of(const std::shared_ptr<Backend>& backend) {
+  const std::string& identity = backend->traits().identity;
   {
     const MutexLock lock(mutex_);
     std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
-    if (std::shared_ptr<TreeWatch> existing = watches_[identity_hash].lock()) return existing;
+    if (std::shared_ptr<TreeWatch> existing = watches_[identity].lock()) return existing;
   }
-  std::shared_ptr<TreeWatch> created = create();  // concurrent mounts may each create one, which is harmless
+  // Concurrent mounts may each create one, which is harmless.
+  auto created = std::make_shared<TreeWatch>(backend, share_domain());
   const MutexLock lock(mutex_);
-  watches_[identity_hash] = created;
+  watches_[identity] = created;
   return created;
 }
 

@@ -8,7 +8,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -16,7 +15,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/prefetch/hot_keys_file.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
@@ -24,9 +23,10 @@
 
 namespace ragfs {
 
+class Backend;
 class TreeWatch;
 
-class ProcessCache {
+class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   struct Private {};  // restricts construction to join()
 
  public:
@@ -43,9 +43,8 @@ class ProcessCache {
   // share of the deadline. Errors: those of the provider.
   Result<void> leave(Deadline deadline);
 
-  // Returns the watch of a backend identity. Calls `create` unless a mount still holds one.
-  std::shared_ptr<TreeWatch> watch_of(uint64_t identity_hash,
-                                      const std::function<std::shared_ptr<TreeWatch>()>& create);
+  // Returns the watch of `backend`, which must have a local root and be mounted. Mounts of one identity share it.
+  std::shared_ptr<TreeWatch> watch_of(const std::shared_ptr<Backend>& backend);
   // Seeds the hot keys (most read paths) of `backend` from the previous run, once. Returns false if there are none.
   bool restore_hot_keys(BackendDomain& backend);
 
@@ -53,10 +52,8 @@ class ProcessCache {
   bool caches() const { return caches_; }
   bool is_inherited() const { return domain_->in_child(); }
   CoherenceDomain& domain() { return *domain_; }
-  // Returns a pointer to the domain that keeps `owner` alive.
-  static std::shared_ptr<CoherenceDomain> share_domain(const std::shared_ptr<ProcessCache>& owner) {
-    return {owner, owner->domain_.get()};
-  }
+  // The result keeps this object alive.
+  std::shared_ptr<CoherenceDomain> share_domain() { return {shared_from_this(), domain_.get()}; }
   CacheProvider& provider() { return *provider_; }
 
  private:
@@ -74,7 +71,7 @@ class ProcessCache {
   std::unique_ptr<CoherenceDomain> domain_;
   Mutex mutex_;
   std::vector<HotKeysOfBackend> saved_hot_keys_ RAGFS_GUARDED_BY(mutex_);  // not yet restored
-  std::map<uint64_t, std::weak_ptr<TreeWatch>> watches_ RAGFS_GUARDED_BY(mutex_);
+  std::map<std::string, std::weak_ptr<TreeWatch>> watches_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "ragfs/backends/local/local_identity.h"
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/fs/backend_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -27,10 +29,11 @@ std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, Pat
 
 }  // namespace
 
-TreeWatch::TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity)
-    : root_(std::move(root)),
-      directory_(directory),
-      watcher_(directory, handlers(), watch_only(identity)),
+TreeWatch::TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CoherenceDomain> domain)
+    : root_(std::make_shared<CachedFileSystem>(std::make_shared<BackendFileSystem>(backend), std::move(domain),
+                                               CachedMountConfig())),
+      directory_(backend->services().local_root->path()),
+      watcher_(directory_, handlers(), watch_only(backend->traits().identity)),
       fork_guard_([this] { watcher_.abandon_in_child(); }) {
   root_->suspect(PathView());  // files may have changed before the first watch was added
 }
@@ -42,7 +45,7 @@ WatchHandlers TreeWatch::handlers() {
                 if (change != directory_attributes) {
                   return root_->on_outside_change(path, change == directory, change == renamed_into_place);
                 }
-                root_->suspect(path);  // unlike a move, this leaves the nested mounts below it cached
+                root_->suspect(path);  // need not wait for an open intent
                 return true;
               },
           .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },

@@ -8,6 +8,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/coordination/watch/directory_watcher.h"
@@ -16,8 +17,8 @@ namespace ragfs {
 
 class TreeWatch {
  public:
-  // `root` is a mount of the whole tree, whose files are in `directory`. `identity` is that of its backend.
-  TreeWatch(std::shared_ptr<CachedFileSystem> root, const std::string& directory, const std::string& identity);
+  // `backend` must have a local root.
+  TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CoherenceDomain> domain);
 
   const std::string& directory() const { return directory_; }
   DirectoryWatcher::Progress catch_up(int64_t timeout_ms) { return watcher_.catch_up(timeout_ms); }
