@@ -41,7 +41,7 @@ AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillC
       hints_(hints),
       directories_(directories),
       traits_(mount.backend().traits()),
-      lists_at_first_miss_(is_remote(traits_) || is_database(traits_)) {}
+      lists_at_first_miss_(is_remote(traits_) || traits_.database) {}
 
 // --- Cached listings ---
 
@@ -64,9 +64,7 @@ CachedStat AncestorListings::stat_from_parent(PathView path, const CacheHit& par
 }
 
 std::optional<CacheHit> AncestorListings::usable(std::optional<CacheHit> listing) const {
-  if (listing && (mount_.root_moved() || mount_.is_due_for_revalidation(listing->envelope.info.filled_at_ns))) {
-    listing.reset();
-  }
+  if (listing && mount_.is_due_for_revalidation(listing->envelope.info.filled_at_ns)) listing.reset();
   return listing;
 }
 
@@ -96,44 +94,44 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
 }
 
 AncestorListings::Search AncestorListings::search_memory(PathView path) const {
-  return search(path, [&](PathView dir) { return reader_.try_lookup(MountPath(mount_, dir).at, ObjectKind::listing); });
+  return search(path, [&](PathView dir) { return reader_.try_lookup(mount_.cache_path(dir), ObjectKind::listing); });
 }
 
 CachedStat AncestorListings::try_stat(PathView path) const { return search_memory(path).answer; }
 
-bool AncestorListings::try_not_found(const MountPath& target) const {
-  return (lists_at_first_miss_ || hints_.get(target.at.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
+bool AncestorListings::try_not_found(const CachePath& target) const {
+  return (lists_at_first_miss_ || hints_.get(target.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
 }
 
-CachedStat AncestorListings::find(const Context& ctx, const MountPath& target) {
-  if (!target.at.make_current(ctx.deadline)) return std::nullopt;
-  const bool was_absent = hints_.get(target.at.absence_id()) >= kAbsent;
+CachedStat AncestorListings::find(const Context& ctx, const CachePath& target) {
+  if (!target.make_current(ctx.deadline)) return std::nullopt;
+  const bool was_absent = hints_.get(target.absence_id()) >= kAbsent;
   const auto find_listing = [&](PathView dir) {
-    const MountPath ancestor(mount_, dir);
+    const CachePath ancestor = mount_.cache_path(dir);
     // Each lookup may be a round trip to the provider. The parent usually exists, so higher ancestors are looked up
     // only in memory, unless the path was absent before.
-    if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor.at, ObjectKind::listing);
-    ancestor.at.make_current_like(target.at);
-    return reader_.lookup(ancestor.at, ObjectKind::listing, ctx.deadline).hit;
+    if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor, ObjectKind::listing);
+    ancestor.make_current_like(target);
+    return reader_.lookup(ancestor, ObjectKind::listing, ctx.deadline).hit;
   };
   return remember(target, search(target.path, find_listing).answer);
 }
 
-CachedStat AncestorListings::remember(const MountPath& target, CachedStat answer) {
-  const uint64_t key = target.at.absence_id();
+CachedStat AncestorListings::remember(const CachePath& target, CachedStat answer) {
+  const uint64_t key = target.absence_id();
   if (answer) hints_.set(key, answer->has_value() ? kNothing : std::max<uint32_t>(hints_.get(key), kAbsent));
   return answer;
 }
 
 // --- Fetching ---
 
-CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) {
+CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
-  if (path.is_root() || !target.at.make_current(ctx.deadline)) return std::nullopt;
+  if (path.is_root() || !target.make_current(ctx.deadline)) return std::nullopt;
   Search found = search_memory(path);
   if (found.answer || found.to_fetch == path) return remember(target, std::move(found.answer));
-  if (!lists_at_first_miss_ && hints_.get(target.at.absence_id()) == kNothing) {
-    hints_.set(target.at.absence_id(), kMissed);
+  if (!lists_at_first_miss_ && hints_.get(target.absence_id()) == kNothing) {
+    hints_.set(target.absence_id(), kMissed);
     return std::nullopt;
   }
   if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
@@ -145,7 +143,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const MountPath& target) 
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
   }
-  target.at.waited_for_backend = true;
+  target.waited_for_backend = true;
   CachedStat answer = fetch_upward(ctx, path, dir);
   // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
   if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
@@ -173,14 +171,14 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
 }
 
 Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
-  const MountPath target(mount_, dir);
-  const uint64_t key = ~target.at.absence_id();
+  const CachePath target = mount_.cache_path(dir);
+  const uint64_t key = ~target.absence_id();
   if (const uint32_t misses_left = hints_.get(key); misses_left > 0) {
     hints_.set(key, misses_left - 1);
     return fail_at(ErrorCode::would_block, dir);
   }
   // The listing could not be stored while a mutation is running.
-  if (target.at.check_entry(ObjectKind::listing, target.at.view().now()) == Freshness::open_intent) {
+  if (target.check_entry(ObjectKind::listing, target.view().now()) == Freshness::open_intent) {
     return fail_at(ErrorCode::would_block, dir);
   }
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
@@ -216,9 +214,9 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 
 // --- Reads and listings ---
 
-bool AncestorListings::is_absent(const Context& ctx, const MountPath& target) {
-  if (hints_.get(target.at.absence_id()) < kAbsent) {
-    return lists_at_first_miss_ && target.at.make_current(ctx.deadline) &&
+bool AncestorListings::is_absent(const Context& ctx, const CachePath& target) {
+  if (hints_.get(target.absence_id()) < kAbsent) {
+    return lists_at_first_miss_ && target.make_current(ctx.deadline) &&
            says_absent(remember(target, try_stat(target.path)));
   }
   CachedStat answer = find(ctx, target);
@@ -226,9 +224,9 @@ bool AncestorListings::is_absent(const Context& ctx, const MountPath& target) {
   return says_absent(answer);
 }
 
-void AncestorListings::on_not_found(const Context& ctx, const MountPath& target) {
-  if (hints_.get(target.at.absence_id()) >= kAbsent) return;  // is_absent() has tried
-  hints_.set(target.at.absence_id(), kAbsent);
+void AncestorListings::on_not_found(const Context& ctx, const CachePath& target) {
+  if (hints_.get(target.absence_id()) >= kAbsent) return;  // is_absent() has tried
+  hints_.set(target.absence_id(), kAbsent);
   if (lists_at_first_miss_) (void)fetch(ctx, target);
 }
 

@@ -18,7 +18,7 @@
 #include <optional>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/known_directories.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/path_hints.h"
@@ -36,17 +36,17 @@ class AncestorListings {
 
   // These two use only listings in this process's memory, and never block.
   CachedStat try_stat(PathView path) const;
-  bool try_not_found(const MountPath& target) const;
+  bool try_not_found(const CachePath& target) const;
   // Also uses the provider, but not the backend.
-  CachedStat find(const Context& ctx, const MountPath& target);
+  CachedStat find(const Context& ctx, const CachePath& target);
   // After find() has failed: lists ancestors in the backend, if that is worthwhile.
-  CachedStat fetch(const Context& ctx, const MountPath& target);
+  CachedStat fetch(const Context& ctx, const CachePath& target);
 
   // Call before the backend reads or lists `target`. True if a listing proves that it does not exist; false if it
   // exists or that is unknown. Fetches a listing only if an earlier call found the path absent.
-  bool is_absent(const Context& ctx, const MountPath& target);
+  bool is_absent(const Context& ctx, const CachePath& target);
   // Call if that backend call has returned not_found, so that is_absent() can answer the next one.
-  void on_not_found(const Context& ctx, const MountPath& target);
+  void on_not_found(const Context& ctx, const CachePath& target);
 
   // Answers from one listing. Empty if it cannot; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
@@ -77,8 +77,8 @@ class AncestorListings {
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
   // Updates the History of `target` and returns `answer`.
-  CachedStat remember(const MountPath& target, CachedStat answer);
-  uint64_t history_key(PathView path) const { return MountPath(mount_, path).at.absence_id(); }
+  CachedStat remember(const CachePath& target, CachedStat answer);
+  uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }
 
   MountState& mount_;
   CacheReader& reader_;

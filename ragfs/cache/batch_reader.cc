@@ -38,18 +38,17 @@ class BatchReader::Lookups {
   Lookups(const MountState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
 
   size_t add(PathView path, ObjectKind kind) {
-    keys_.push_back({&targets_.emplace_back(mount_, path).at, kind});
+    keys_.push_back({&targets_.emplace_back(mount_.cache_path(path)), kind});
     return keys_.size() - 1;
   }
   void run(CacheReader& reader, Deadline deadline) {
     if (!keys_.empty()) results_ = reader.lookup_many(keys_, deadline);
   }
 
-  const MountPath& target(size_t slot) const { return targets_[slot]; }
+  const CachePath& target(size_t slot) const { return targets_[slot]; }
   // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
-  // The keys are wrong if the root of this nested mount was renamed or removed during the lookup (nested_roots.h).
   const CacheHit* hit(size_t slot) const {
-    if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot) || mount_.root_moved()) return nullptr;
+    if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot)) return nullptr;
     return &*results_[slot].hit;
   }
   bool needs_revalidation(size_t slot) const { return reads_.needs_revalidation(results_[slot]); }
@@ -61,7 +60,7 @@ class BatchReader::Lookups {
  private:
   const MountState& mount_;
   ReadPath& reads_;
-  std::deque<MountPath> targets_;  // a deque, because `keys_` points into it
+  std::deque<CachePath> targets_;  // a deque, because `keys_` points into it
   std::vector<LookupKey> keys_;
   std::vector<LookupResult> results_;
 };
@@ -72,7 +71,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, Bytes payload) {
-    const MountPath in_memory(mount_, paths[i]);
+    const CachePath in_memory = mount_.cache_path(paths[i]);
     reads_.count_hit(slots[i] == kNoSlot ? in_memory : lookups.target(slots[i]), payload,
                      /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
@@ -80,7 +79,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
       for_backend.push_back(i);
-    } else if (std::optional<Bytes> payload = reads_.try_payload(MountPath(mount_, paths[i]))) {
+    } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
       serve(i, *std::move(payload));
     } else {
       slots[i] = lookups.add(paths[i], ObjectKind::file);
@@ -175,12 +174,12 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   const auto serve = [&](size_t i, const CacheHit& hit) {
     const auto view = ListingView::parse(hit.envelope.payload);
     if (!view) return;
-    reads_.count_listing_hit(paths[i], slots[i] != kNoSlot && lookups.target(slots[i]).at.waited_for_backend);
+    reads_.count_listing_hit(paths[i], slots[i] != kNoSlot && lookups.target(slots[i]).waited_for_backend);
     results[i] = view->entries();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!mount_.serves(paths[i])) continue;
-    if (const auto hit = reads_.try_find(MountPath(mount_, paths[i]), ObjectKind::listing)) serve(i, *hit);
+    if (const auto hit = reads_.try_find(mount_.cache_path(paths[i]), ObjectKind::listing)) serve(i, *hit);
     if (!results[i]) slots[i] = lookups.add(paths[i], ObjectKind::listing);
   }
   lookups.run(reader_, ctx.deadline);
@@ -205,7 +204,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
       results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
-    } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, MountPath(mount_, paths[i]))) {
+    } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, mount_.cache_path(paths[i]))) {
       results[i] = **listing;
     } else {
       results[i] = std::unexpected(listing.error());

@@ -4,7 +4,6 @@
 
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/scan/scanner.h"
-#include "ragfs/fs/exception_barrier.h"
 
 namespace ragfs {
 namespace {
@@ -22,7 +21,7 @@ std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& d
 
 CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CoherenceDomain> domain,
                                    const CachedMountConfig& config)
-    : backend_(std::make_shared<ExceptionBarrier>(std::move(backend), config.slow_calls)),
+    : backend_(std::move(backend)),
       domain_(std::move(domain)),
       mount_(*backend_, config, domain_->backends(), domain_->clock(), domain_->config().hot_keys),
       directories_(mount_, domain_->clock(), config.has_markers),
@@ -32,7 +31,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_,
              read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
-      walker_(mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
+      walker_(*this, mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
               domain_->tiers().has_memory_tier(), read_ahead_.get()),
       warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {
@@ -58,12 +57,12 @@ std::vector<Result<WriteResult>> CachedFileSystem::write_many(const Context& ctx
   if (const auto distinct = check_distinct(items); !distinct) {
     return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
   }
-  return writes_.should_batch(items.size()) ? writes_.write_many(ctx, items) : FileSystem::write_many(ctx, items);
+  return items.size() > 1 ? writes_.write_many(ctx, items) : FileSystem::write_many(ctx, items);
 }
 
 std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   // The result must equal that of copying the items in order, so items that depend on each other are copied one by one.
-  const bool together = writes_.should_batch(items.size()) && are_independent(items);
+  const bool together = items.size() > 1 && are_independent(items);
   return together ? writes_.copy_many(ctx, items) : FileSystem::copy_many(ctx, items);
 }
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "ragfs/cache/batch_reader.h"
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/outside_changes.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
@@ -24,6 +24,8 @@
 #include "ragfs/file_system.h"
 
 namespace ragfs {
+
+class Scanner;
 
 class CachedFileSystem final : public FileSystem {
  public:
@@ -36,7 +38,9 @@ class CachedFileSystem final : public FileSystem {
     return reads_.read(ctx, path, offset, size);
   }
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return reads_.try_read(ctx, path); }
-  Result<FileContent> read_file(const Context& ctx, PathView path) override { return reads_.read_file(ctx, path); }
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    return reads_.read_range(ctx, path, range);
+  }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
     return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true);
   }
@@ -79,7 +83,7 @@ class CachedFileSystem final : public FileSystem {
   }
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override {
     if (auto ok = reads_.check_responsive(ctx); !ok) return std::unexpected(ok.error());
-    return walker_.grep(ctx, *this, path, options, sink);
+    return walker_.grep(ctx, path, options, sink);
   }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return writes_.create(ctx, path); }
@@ -120,7 +124,7 @@ class CachedFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
     return writes_.copy(ctx, from, to);
   }
-  // These two run the items as one batch if WritePath::should_batch() allows it, and otherwise one by one. Copies that
+  // These two run the items as one mutation. Copies that
   // depend on each other always run one by one.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;

@@ -17,23 +17,22 @@ KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& c
     : mount_(mount),
       clock_(clock),
       is_object_store_(is_object_store(mount.backend().traits())),
-      is_database_(is_database(mount.backend().traits())),
+      is_database_(mount.backend().traits().database),
       has_markers_(has_markers) {}
 
 KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
 
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
-  const MountPath directory(mount_, path);
-  return directory.at.is_current() && directory.at.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
-         (is_database_ ||
-          MountPath(mount_, entry.known_path).at.check_path(entry.known_path_stamp) == Freshness::valid) &&
-         !clock_.has_age(entry.time_ns, mount_.max_age_ns()) && !mount_.root_moved();
+  const CachePath directory = mount_.cache_path(path);
+  return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
+         (is_database_ || mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
+         !clock_.has_age(entry.time_ns, mount_.max_age_ns());
 }
 
 std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
-  const MountPath directory(mount_, path);
+  const CachePath directory = mount_.cache_path(path);
   const std::optional<ReadStart> scan =
-      directory.at.confirmations->find(directory.at, ObjectKind::subtree, Confirmations::kIsDirectory);
+      directory.confirmations->find(directory, ObjectKind::subtree, Confirmations::kIsDirectory);
   if (!scan) return std::nullopt;
   Entry entry{kDefaultDirMode, 0, 0, scan->stamp, scan->time_ns, Path(path), scan->stamp};
   // Another program may have removed a known path from before the scan.
@@ -92,7 +91,7 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
     found->second.known_path_stamp = commit;
   }
   const PathView parent = path.parent();
-  if (parent.is_root() || !mount_.serves(parent) || !MountPath(mount_, parent).at.is_current()) return;
+  if (parent.is_root() || !mount_.serves(parent) || !mount_.cache_path(parent).is_current()) return;
   if (is_lock_file_name(path.name()) || is_expected(parent)) return;  // the backend does not check a lock's parent
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);

@@ -20,7 +20,7 @@ constexpr int64_t kListingPollTimeoutMs = 100;
 bool may_hold_listing_above(MountState& mount, CoherenceDomain& domain, PathView path) {
   while (!path.is_root()) {
     path = path.parent();
-    if (domain.tiers().may_hold_in_memory(MountPath(mount, path).at, ObjectKind::listing)) return true;
+    if (domain.tiers().may_hold_in_memory(mount.cache_path(path), ObjectKind::listing)) return true;
   }
   return false;
 }
@@ -51,7 +51,7 @@ void store_near_listing(CoherenceDomain& domain, const CachePath& dir, const Rea
   domain.tiers().put_near(start.stamp, domain.tiers().key(dir, ObjectKind::listing), {header, packed}, options);
 }
 
-void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const MountState& mount, const MountPath& dir,
+void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const MountState& mount, const CachePath& dir,
                            const ReadStart& start, const std::vector<FileInfo>& entries) {
   if (domain.near() == nullptr) return domain.fills().store_listing(ctx, mount, dir, start, entries);
   const CacheDecision policy = mount.policy().cache_policy(dir.path, CacheOp::list, ctx);
@@ -59,7 +59,7 @@ void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const Mo
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   FileMeta meta;
   meta.version = ListingVersion(entries).text();
-  store_near_listing(domain, dir.at, start, meta, packed);
+  store_near_listing(domain, dir, start, meta, packed);
 }
 
 }  // namespace
@@ -67,11 +67,11 @@ void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const Mo
 ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
     : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
-  if (traits.type != "s3fs" || !domain.tiers().has_memory_tier() || path.is_root() || !mount.serves(path)) return;
+  if (!traits.object_store || !domain.tiers().has_memory_tier() || path.is_root() || !mount.serves(path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path))
-    (void)MountPath(mount, path).at.make_current(Deadline::in_ms(kListingPollTimeoutMs));
+    (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
   before_ = log_.now();
   if (collect()) return;
   before_ = Stamp();
@@ -87,7 +87,7 @@ bool ListingUpdate::collect() {
       absent_at_ns_.reset();
       continue;
     }
-    const std::optional<CacheHit> hit = domain_.reader().try_lookup(MountPath(mount_, dir).at, ObjectKind::listing);
+    const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
     const bool is_usable = hit && may_update(hit->envelope.info);
     const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
     if (!view) {
@@ -112,15 +112,15 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
 // The commit of this mutation is one change of the listing, and the view has applied all entries up to it. A mutation
 // that commits later invalidates the new copy as usual.
 bool ListingUpdate::was_alone_in(PathView dir) const {
-  const MountPath target(mount_, dir);
-  if (log_.changed_twice_since(mount_.identity()->object_id(target.at.path, ObjectKind::listing), before_.position))
+  const CachePath target = mount_.cache_path(dir);
+  if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position))
     return false;
-  if (dir != path_ && target.at.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
-  return target.at.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
+  if (dir != path_ && target.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
+  return target.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
 }
 
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
-  if (before_.epoch == 0 || commit.epoch != before_.epoch || mount_.root_moved()) return false;
+  if (before_.epoch == 0 || commit.epoch != before_.epoch) return false;
   if (log_.last_gap_or_foreign_mark() > before_.position) return false;
   if (!listings_.empty() && listings_.back().child == path_) {
     // The store may now have both a file and a directory of this name.
@@ -130,13 +130,13 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
   for (const Listing& listing : listings_) {
     if (!was_alone_in(listing.dir)) continue;
     RAGFS_PAUSE_POINT("listing_update.before_store");
-    const MountPath dir(mount_, listing.dir);
+    const CachePath dir = mount_.cache_path(listing.dir);
     if (listing.old_entry && listing.child != path_) {
       const CacheHit& old = *listing.cached;
       if (domain_.near() == nullptr) {
         domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
       } else {
-        store_near_listing(domain_, dir.at, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
+        store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
       }
       continue;
     }
@@ -162,7 +162,7 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With Context::expects_absent, the backend has not looked for keys below the path.
-  store_updated_listing(ctx, domain_, mount_, MountPath(mount_, path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+  store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
 }
 
 }  // namespace ragfs

@@ -13,7 +13,7 @@
 #include <optional>
 #include <vector>
 
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/mount_state.h"
 
 namespace ragfs {

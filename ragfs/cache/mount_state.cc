@@ -33,9 +33,6 @@ Result<void> CachedMountConfig::validate() const {
   if (!PathView::is_normal(mount_path)) {
     return fail(ErrorCode::config, fmt::format("mount path: '{}' is not a normalised absolute path", mount_path));
   }
-  if (!PathView::is_normal(identity_prefix)) {
-    return fail(ErrorCode::config, fmt::format("identity prefix: '{}' is not a normalised path", identity_prefix));
-  }
   if (auto ok = require_at_least("revalidate_ms", revalidate_ms, 0); !ok) return ok;
   return policy.validate();
 }
@@ -45,25 +42,14 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
     : backend_(backend),
       clock_(clock),
       identity_(backends.attach(identity_of(config, backend), config.use)),
-      prefix_(config.identity_prefix == "/" ? "" : config.identity_prefix),
-      nested_root_(prefix_.empty() ? nullptr : identity_->nested.add(prefix_)),
       cacheable_(!identity_of(config, backend).empty() && !backend.traits().case_insensitive),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       revalidate_ns_(due_age_ns(config)),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
-      filled_keys_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>()
-                                                                                : nullptr),
       enabled_(config.enabled),
       confirmations_(backend, clock, revalidate_ns_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
-}
-
-std::optional<PathView> MountState::to_mount_path(const std::string& identity_path) const {
-  const PathView path = PathView::from_normal(identity_path);
-  if (prefix_.empty()) return path;
-  const PathView prefix = PathView::from_normal(prefix_);
-  return path.is_within(prefix) ? std::optional(path.relative_to(prefix)) : std::nullopt;
 }
 
 void MountState::report_cached(PathView path, ObjectKind kind) const {
@@ -71,7 +57,7 @@ void MountState::report_cached(PathView path, ObjectKind kind) const {
 }
 
 void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
-  identity_->hot.record(MountPath(*this, path).at.path, kind, reads);
+  identity_->hot.record(path, kind, reads);
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::used);
 }
 

@@ -1,42 +1,36 @@
-// MountState: the backend, cache settings and statistics of one cached mount. MountPath: a path of one call to it.
+// MountState: the backend, cache settings and statistics of one cached mount.
 //
-// Thread-safety: all methods of MountState may be called from any thread. A MountPath belongs to one call.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <algorithm>
 #include <atomic>
 #include <memory>
-#include <optional>
 #include <string>
 
 #include "ragfs/base/latency_histogram.h"
-#include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
-#include "ragfs/cache/coherence/filled_keys.h"
 #include "ragfs/cache/policy.h"
+#include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/file_system.h"
-#include "ragfs/fs/exception_barrier.h"
 #include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
 
 struct CachedMountConfig {
-  std::string mount_path = "/";       // policy prefixes are resolved against it
-  std::string identity;               // for keys and records; "" = the backend's own
-  std::string identity_prefix = "/";  // the backend's root within the identity, for nested mounts of one tree
+  std::string mount_path = "/";  // policy prefixes are resolved against it
+  std::string identity;          // of a local root that was replaced; "" = the backend's own
   bool enabled = true;
   IdentityUse use;
   int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
-  bool cached_walks = true;               // tree and glob use cached listings instead of the backend's implementation
   bool cached_grep = false;               // grep reads files through the cache and fills it
   uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
-  SlowCalls slow_calls;  // of the backend; paths are relative to the mount
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
@@ -47,8 +41,6 @@ inline bool is_remote(const FileSystemTraits& traits) {
   return traits.recursive_listing || traits.late_apply_bound_ms > 0;
 }
 
-inline bool is_database(const FileSystemTraits& traits) { return traits.type == "sqlfs"; }
-
 class MountState {
  public:
   // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.
@@ -57,6 +49,8 @@ class MountState {
 
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
+  // The result belongs to one call, and borrows the text of `path`.
+  CachePath cache_path(PathView path) const { return {*identity_, path, &confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
   // mutation would invalidate only one of them.
@@ -64,10 +58,7 @@ class MountState {
 
   void set_enabled(bool enabled) { enabled_.store(enabled); }
   bool enabled() const { return enabled_.load(std::memory_order_relaxed); }
-  // True once the root of a nested mount has been renamed or removed (nested_roots.h). Callers check it before a call
-  // and again after each step that the result depends on.
-  bool root_moved() const { return nested_root_ != nullptr && nested_root_->moved(); }
-  bool uses_cache() const { return enabled() && cacheable_ && !root_moved(); }
+  bool uses_cache() const { return enabled() && cacheable_; }
   // True if `path` may be served and filled.
   bool serves(PathView path) const { return uses_cache() && !policy_.bypasses(path); }
   // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
@@ -89,12 +80,9 @@ class MountState {
   }
 
   // Call before the first request. `scanner` must exist until the last one has returned.
-  void set_scanner(Scanner* scanner) { scanner_ = scanner; }
+  void set_scanner(ScanListener* scanner) { scanner_ = scanner; }
   // Adds a cached object to the scans, if the mount has any.
   void report_cached(PathView path, ObjectKind kind) const;
-
-  // Converts a path of the identity; empty if it lies outside this mount. The result points into the argument.
-  std::optional<PathView> to_mount_path(const std::string& identity_path) const;
 
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
@@ -103,9 +91,6 @@ class MountState {
     if (reads != 0) [[unlikely]]
       add_hot_key(path, kind, reads);
   }
-  // The files that reads have filled. With `write_admission: read_before`, only writes to these files are cached.
-  // nullptr with any other setting.
-  FilledKeys* filled_keys() const { return filled_keys_.get(); }
 
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
@@ -114,7 +99,6 @@ class MountState {
   LatencyHistogram& list_latency() const { return list_latency_; }
 
  private:
-  friend class MountPath;
   // OpenViking polls for the summaries of a new directory, which another program may write.
   static constexpr int64_t kSummaryAbsenceNs = kNsPerSec;
   bool has_short_absence(PathView path) const {
@@ -125,44 +109,17 @@ class MountState {
   FileSystem& backend_;
   const DomainClock& clock_;
   const std::shared_ptr<BackendDomain> identity_;
-  const std::string prefix_;                       // "" if the backend's root is the identity's root
-  const std::shared_ptr<NestedRoot> nested_root_;  // nullptr in that case
   const bool cacheable_;
   const bool tracks_hot_keys_;
   const int64_t revalidate_ns_;
   const int64_t max_age_ns_;
   const MountPolicy policy_;
-  const std::unique_ptr<FilledKeys> filled_keys_;
   std::atomic<bool> enabled_;
-  Scanner* scanner_ = nullptr;
+  ScanListener* scanner_ = nullptr;
   mutable Confirmations confirmations_;
   CacheCounters counters_;
   mutable LatencyHistogram read_latency_;
   mutable LatencyHistogram list_latency_;
-};
-
-// Borrows the caller's text, and allocates only for a nested mount.
-class MountPath {
- public:
-  [[gnu::always_inline]] MountPath(const MountState& mount, PathView path_in)
-      : path(path_in),
-        prefixed_(add_prefix(mount.prefix_, path_in)),
-        at(*mount.identity_, prefixed_.empty() ? path_in : PathView::from_normal(prefixed_), &mount.confirmations_,
-           mount.scanner_) {}
-  MountPath(const MountPath&) = delete;
-  MountPath& operator=(const MountPath&) = delete;
-
-  const PathView path;  // relative to the mount: for the backend
-
- private:
-  static std::string add_prefix(const std::string& prefix, PathView path) {
-    if (prefix.empty()) return {};
-    return path.is_root() ? prefix : prefix + std::string(path.text());
-  }
-  const std::string prefixed_;
-
- public:
-  const CachePath at;  // relative to the identity's root: for keys, records and locks
 };
 
 }  // namespace ragfs

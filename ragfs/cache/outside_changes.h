@@ -22,8 +22,8 @@ class OutsideChanges {
 
  private:
   // True if the file has the version that this process wrote last.
-  bool is_own_write(const MountPath& target) const;
-  void mark(const MountPath& target, bool with_subtree) const;
+  bool is_own_write(PathView path) const;
+  void mark(PathView path, bool with_subtree) const;
 
   MountState& mount_;
 };

@@ -1,6 +1,6 @@
 // PathHints: a fixed-size table of small numbers by the hash of a path.
 //
-// AncestorListings, TreeWalker and ReadAhead keep the state of their heuristics in it, each under different keys.
+// The heuristics of reads, walks and prefetch keep their state in it, each under different keys.
 // A key may replace another one at any time, and concurrent updates may be lost. Results must not depend on a hint.
 // Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once

@@ -16,12 +16,6 @@
 
 namespace ragfs {
 
-// Which whole-file writes are stored in the cache. The others only delete the old entry.
-enum class WriteAdmission : uint8_t {
-  all,
-  read_before,  // files that this process has read, and preferred names; bulk imports are not cached
-};
-
 struct CachePolicyConfig {
   uint64_t max_file_size_bytes = 1 << 20;                  // larger files are never cached
   uint64_t max_listing_bytes = 8 << 20;                    // encoded size; larger listings are never cached
@@ -34,7 +28,6 @@ struct CachePolicyConfig {
   std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // evicted last
   std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // may get negative entries
   int64_t negative_ttl_ms = 0;                                                  // 0 = off; else 100 to 1,000
-  WriteAdmission write_admission = WriteAdmission::all;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;

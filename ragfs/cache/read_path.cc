@@ -40,7 +40,7 @@ bool is_not_found(const Result<T>& result) {
 // --- Files ---
 
 Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta) {
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
   // A hit needs only may_hit(). The slower serves() also rejects lock and control files, which are never stored.
   std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
@@ -50,7 +50,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange&
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
   } else {
-    if (!data && !reader_.is_certain_miss(target.at, ObjectKind::file)) {
+    if (!data && !reader_.is_certain_miss(target, ObjectKind::file)) {
       if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
       data = data_of_hit(find(ctx, target, ObjectKind::file), meta);
     }
@@ -58,7 +58,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange&
     if (meta != nullptr && data && !check_expected_version(path, range, meta->version)) data.reset();
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (!range.is_whole()) data = std::move(*data).slice(range.offset, range.size == 0 ? SIZE_MAX : range.size);
-      if (ReadAfterStat::stat_has_waited()) target.at.waited_for_backend = true;
+      if (ReadAfterStat::stat_has_waited()) target.waited_for_backend = true;
       count_hit(target, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
@@ -78,7 +78,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
 
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   std::optional<Bytes> data = try_payload(target);
   if (data && verifier_.defers_hit()) data.reset();  // sampled: the comparison would block, so report a miss
   if (data) count_hit(target, *data, /*triggers_read_ahead=*/true);
@@ -86,7 +86,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
 }
 
 // Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
-Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, const ReadRange& range,
+Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range,
                                       FileMeta* meta) {
   mount_.counters().add(CacheCounter::bypass);
   const auto read_backend = [&] {
@@ -100,7 +100,7 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& targe
   return fills_.read_caching_absence(ctx, mount_, target, policy.negative_ttl_ms, read_backend);
 }
 
-Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, FileMeta* meta) {
+Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target, FileMeta* meta) {
   Result<FileContent> content = fills_.read_file(ctx, mount_, target);
   if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
   return data_of_file(std::move(content), meta);
@@ -108,13 +108,13 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, F
 
 // Asking for the size first would cost a request, so the range is extended to cover any small file. A hint records that
 // this was useless, and later ranges of that file are read as they are.
-Result<FileContent> ReadPath::load_range(const Context& ctx, const MountPath& target, const ReadRange& range) {
+Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
   const uint64_t limit =
       std::min(kMaxRangeFillBytes, mount_.policy().cache_policy(target.path, CacheOp::read, ctx).max_bytes);
   const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
   if (ctx.bypass_cache || range.offset >= limit) return read_exactly();
   const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
-  const uint64_t hint = mix64(target.at.absence_id() + kMaxRangeFillBytes);
+  const uint64_t hint = mix64(target.absence_id() + kMaxRangeFillBytes);
   if (hints_.get(hint) != 0 || (listed && *listed && (*listed)->size > limit)) return read_exactly();
 
   const bool is_to_end = range.size == 0 || range.size > UINT64_MAX - range.offset;
@@ -133,9 +133,9 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const MountPath& ta
   return content;
 }
 
-Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& target) {
+Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
   if (!is_remote(mount_.backend().traits()) || ctx.bypass_cache || !mount_.serves(target.path)) return {};
-  if (target.at.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
+  if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
   // Any answer is enough, but the root needs no request.
@@ -150,26 +150,26 @@ Result<void> ReadPath::check_responsive(const Context& ctx, const MountPath& tar
 // --- Lookups ---
 
 // Every memory hit runs this, and the compiler's inlining limits would leave several calls in it.
-[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const MountPath& target) {
+[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
   int64_t filled_at_ns = 0;
-  std::optional<Bytes> payload = reader_.try_payload(target.at, ObjectKind::file, filled_at_ns);
+  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, filled_at_ns);
   if (payload && mount_.is_due_for_revalidation(filled_at_ns)) payload.reset();
   return payload;
 }
 
-std::optional<CacheHit> ReadPath::try_find(const MountPath& target, ObjectKind kind) {
-  std::optional<CacheHit> hit = reader_.try_lookup(target.at, kind);
+std::optional<CacheHit> ReadPath::try_find(const CachePath& target, ObjectKind kind) {
+  std::optional<CacheHit> hit = reader_.try_lookup(target, kind);
   if (hit && mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns)) hit.reset();
   return hit;
 }
 
-std::optional<CacheHit> ReadPath::find_file(const Context& ctx, const MountPath& target) {
-  if (reader_.is_certain_miss(target.at, ObjectKind::file)) return std::nullopt;
+std::optional<CacheHit> ReadPath::find_file(const Context& ctx, const CachePath& target) {
+  if (reader_.is_certain_miss(target, ObjectKind::file)) return std::nullopt;
   return find(ctx, target, ObjectKind::file);
 }
 
-std::optional<CacheHit> ReadPath::find(const Context& ctx, const MountPath& target, ObjectKind kind) {
-  return accept(ctx, target, reader_.lookup(target.at, kind, ctx.deadline));
+std::optional<CacheHit> ReadPath::find(const Context& ctx, const CachePath& target, ObjectKind kind) {
+  return accept(ctx, target, reader_.lookup(target, kind, ctx.deadline));
 }
 
 bool ReadPath::needs_revalidation(const LookupResult& found) const {
@@ -177,7 +177,7 @@ bool ReadPath::needs_revalidation(const LookupResult& found) const {
                    : found.unconfirmed.has_value();
 }
 
-std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& target, LookupResult found) {
+std::optional<CacheHit> ReadPath::accept(const Context& ctx, const CachePath& target, LookupResult found) {
   std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
   if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
     if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // only a scan confirms a listing
@@ -187,40 +187,40 @@ std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& ta
 }
 
 // A valid listing has the file's current version, because every mutation of the file invalidates the listing.
-std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const MountPath& target) {
+std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
   if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
-  if (!target.at.make_current(ctx.deadline)) return std::nullopt;
-  const std::optional<CacheHit> listing = find(ctx, MountPath(mount_, path.parent()), ObjectKind::listing);
+  if (!target.make_current(ctx.deadline)) return std::nullopt;
+  const std::optional<CacheHit> listing = find(ctx, mount_.cache_path(path.parent()), ObjectKind::listing);
   const CachedStat listed = listing ? stat_from_listing(path, *listing) : std::nullopt;
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
   // The file will take the listing's stamp, which is of no use if the file's own records are newer.
-  if (target.at.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
+  if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
   return ListedVersion{(*listed)->version_hash, start};
 }
 
-bool ReadPath::is_known_absent(const Context& ctx, const MountPath& target) {
-  if (!reader_.is_known_absent(target.at, ctx.deadline)) return false;
+bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {
+  if (!reader_.is_known_absent(target, ctx.deadline)) return false;
   count_answer(target, CacheCounter::negative_hit, CacheCounter::file_miss);
   return true;
 }
 
-bool ReadPath::is_unlisted(const Context& ctx, const MountPath& target, CacheCounter miss) {
+bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, CacheCounter miss) {
   if (!ancestors_.is_absent(ctx, target)) return false;
   count_answer(target, CacheCounter::negative_hit, miss);
   return true;
 }
 
 bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
-  if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(MountPath(mount_, path))) return false;
+  if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(mount_.cache_path(path))) return false;
   mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
   return true;
 }
 
-void ReadPath::count_hit(const MountPath& target, const Bytes& payload, bool triggers_read_ahead) {
+void ReadPath::count_hit(const CachePath& target, const Bytes& payload, bool triggers_read_ahead) {
   const PathView path = target.path;
   count_answer(target, CacheCounter::file_hit, CacheCounter::file_miss);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
@@ -253,7 +253,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
 
 std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
   if (ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
-  const std::optional<CacheHit> hit = try_find(MountPath(mount_, path), ObjectKind::listing);
+  const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
   if (!hit) return std::nullopt;
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
   if (!view || view->size() > max_entries) return std::nullopt;
@@ -265,7 +265,7 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
 }
 
 Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
     return fills_.read_dir(ctx, mount_, target);
@@ -274,14 +274,14 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   mount_.track_read(path, ObjectKind::listing);
   if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
     if (const auto view = ListingView::parse(hit->envelope.payload)) {
-      count_listing_hit(path, target.at.waited_for_backend);
+      count_listing_hit(path, target.waited_for_backend);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
   }
   return load_listing(ctx, target);
 }
 
-Result<SharedListing> ReadPath::load_listing(const Context& ctx, const MountPath& target) {
+Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
   if (is_unlisted(ctx, target, CacheCounter::directory_miss)) return fail_at(ErrorCode::not_found, target.path);
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
@@ -306,7 +306,7 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
                   .kind = FileKind::file};
 }
 
-CachedStat ReadPath::stat_from_cache(const Context& ctx, const MountPath& target) {
+CachedStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
   if (!may_answer_stat(ctx, path)) return std::nullopt;
   const std::optional<CacheHit> file = find(ctx, target, ObjectKind::file);
@@ -315,7 +315,7 @@ CachedStat ReadPath::stat_from_cache(const Context& ctx, const MountPath& target
 
 std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
   if (!may_answer_stat(ctx, path)) return std::nullopt;
-  const std::optional<CacheHit> file = try_find(MountPath(mount_, path), ObjectKind::file);
+  const std::optional<CacheHit> file = try_find(mount_.cache_path(path), ObjectKind::file);
   CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
   if (!ReadAfterStat::absorb_stat(false)) mount_.counters().add(CacheCounter::stat_hit);
@@ -323,11 +323,11 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 }
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
   CachedStat cached = stat_from_cache(ctx, target);
   if (!cached) return load_stat(ctx, path);
-  if (!*cached || !ReadAfterStat::absorb_stat(target.at.waited_for_backend)) count_stat_hit(target);
+  if (!*cached || !ReadAfterStat::absorb_stat(target.waited_for_backend)) count_stat_hit(target);
   return *std::move(cached);
 }
 
@@ -335,9 +335,9 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
   mount_.counters().add(CacheCounter::stat_miss);
   ReadAfterStat::absorb_stat(true);
   if (!may_answer_stat(ctx, path)) return mount_.backend().stat(ctx, path);
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
-  const ReadStart start = fills_.begin_fill(target.at, ctx.deadline);
+  const ReadStart start = fills_.begin_fill(target, ctx.deadline);
   Result<FileInfo> info = mount_.backend().stat(ctx, path);
   if (info && info->is_dir() && !info->aliased) directories_.add(path, *info, start.stamp, start.time_ns);
   return info;
@@ -349,18 +349,18 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     if (!root) return std::unexpected(root.error());
     return true;
   }
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
   CachedStat cached = stat_from_cache(ctx, target);
-  mount_.counters().add(cached && !target.at.waited_for_backend ? CacheCounter::stat_hit : CacheCounter::stat_miss);
-  if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, MountPath(mount_, path));
+  mount_.counters().add(cached && !target.waited_for_backend ? CacheCounter::stat_hit : CacheCounter::stat_miss);
+  if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, mount_.cache_path(path));
   if (!cached) return mount_.backend().exists(ctx, path);
   return cached->has_value();
 }
 
 bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   if (!ancestors_.lists_at_first_miss() || !may_answer_stat(ctx, path)) return false;
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
   return (listed && *listed && (*listed)->is_dir()) || find(ctx, target, ObjectKind::listing).has_value();
 }

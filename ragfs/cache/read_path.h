@@ -11,7 +11,7 @@
 
 #include "ragfs/cache/ancestor_listings.h"
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
 
 namespace ragfs {
@@ -48,34 +48,34 @@ class ReadPath {
 
   // Fails with timeout if neither the epoch record nor another small request gets an answer. A read would otherwise
   // wait for the backend's much longer timeouts. Sends no request of its own while the record is read in time.
-  Result<void> check_responsive(const Context& ctx, const MountPath& target);
-  Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, MountPath(mount_, PathView())); }
+  Result<void> check_responsive(const Context& ctx, const CachePath& target);
+  Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, mount_.cache_path(PathView())); }
 
   // The remaining methods are the steps of those calls, for batches, walks and warm-up.
 
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
   // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
   // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
-  std::optional<Bytes> try_payload(const MountPath& target);
-  std::optional<CacheHit> try_find(const MountPath& target, ObjectKind kind);
+  std::optional<Bytes> try_payload(const CachePath& target);
+  std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
   // The blocking lookup of a file, after a non-blocking one has missed.
-  std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
+  std::optional<CacheHit> find_file(const Context& ctx, const CachePath& target);
   // True for an entry that is older than `revalidate_ms` or that the log cannot confirm. Such an entry is served only
   // if the backend still has its version. It then gets a new stamp.
   bool needs_revalidation(const LookupResult& found) const;
   // Returns the entry if it may be served, after revalidating it if necessary.
-  std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
+  std::optional<CacheHit> accept(const Context& ctx, const CachePath& target, LookupResult found);
   // True if the negative cache holds the path. Counts that as a negative hit.
-  bool is_known_absent(const Context& ctx, const MountPath& target);
+  bool is_known_absent(const Context& ctx, const CachePath& target);
   // The same for the listings of its ancestors. May list one in the backend, and then counts `miss` instead.
-  bool is_unlisted(const Context& ctx, const MountPath& target, CacheCounter miss = CacheCounter::file_miss);
+  bool is_unlisted(const Context& ctx, const CachePath& target, CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
-  Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
+  Result<Bytes> load_file(const Context& ctx, const CachePath& target, FileMeta* meta = nullptr);
   // The same for a listing; also calls is_unlisted() and counts the miss.
-  Result<SharedListing> load_listing(const Context& ctx, const MountPath& target);
+  Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
 
   // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
-  CachedStat stat_from_cache(const Context& ctx, const MountPath& target);
+  CachedStat stat_from_cache(const Context& ctx, const CachePath& target);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
     return ancestors_.stat_from_parent(path, parent_listing);
@@ -87,27 +87,27 @@ class ReadPath {
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
   // for batches and walks. An answer from the cache counts as a miss if the call has waited for the backend.
-  void count_hit(const MountPath& target, const Bytes& payload, bool triggers_read_ahead);
+  void count_hit(const CachePath& target, const Bytes& payload, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
   void count_listing_hit(PathView path, bool waited_for_backend = false);
-  void count_stat_hit(const MountPath& target) {
+  void count_stat_hit(const CachePath& target) {
     count_answer(target, CacheCounter::stat_hit, CacheCounter::stat_miss);
   }
 
  private:
-  void count_answer(const MountPath& target, CacheCounter hit, CacheCounter miss) {
-    mount_.counters().add(target.at.waited_for_backend ? miss : hit);
+  void count_answer(const CachePath& target, CacheCounter hit, CacheCounter miss) {
+    mount_.counters().add(target.waited_for_backend ? miss : hit);
   }
   // Sets `*meta` on success. `meta` may be nullptr unless the range has an expected version.
   Result<Bytes> read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta);
-  Result<Bytes> read_uncached(const Context& ctx, const MountPath& target, const ReadRange& range, FileMeta* meta);
+  Result<Bytes> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range, FileMeta* meta);
   // Reads a range from the backend after a miss. The same request fills the cache if the file is small.
-  Result<FileContent> load_range(const Context& ctx, const MountPath& target, const ReadRange& range);
+  Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);
-  std::optional<CacheHit> find(const Context& ctx, const MountPath& target, ObjectKind kind);
+  std::optional<CacheHit> find(const Context& ctx, const CachePath& target, ObjectKind kind);
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
-  std::optional<ListedVersion> listed_version(const Context& ctx, const MountPath& target);
+  std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
   bool may_answer_stat(const Context& ctx, PathView path) const {
     return (!path.is_root() || directories_.includes_root()) && !ctx.bypass_cache && mount_.serves(path);
   }

@@ -93,7 +93,7 @@ class PinnedTree {
 
   bool enter(std::vector<Level>& levels, Path dir) {
     if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
-    std::optional<CacheHit> hit = reads_.try_find(MountPath(mount_, dir), ObjectKind::listing);
+    std::optional<CacheHit> hit = reads_.try_find(mount_.cache_path(dir), ObjectKind::listing);
     if (!hit) return false;
     const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
     if (!view) return false;
@@ -175,15 +175,15 @@ class TreeWalker::CachedSource : public WalkSource {
   // True once per root, if the walk uses the cache.
   bool begins_first_walk(PathView root) {
     if (ctx().bypass_cache || !mount_.serves(root)) return false;
-    const MountPath target(mount_, root);
-    const uint64_t key = hash64(target.at.path.text(), ~target.at.backend->absence_seed);
+    const CachePath target = mount_.cache_path(root);
+    const uint64_t key = hash64(target.path.text(), ~target.backend->absence_seed);
     if (walker_.hints_.get(key) != 0) return false;
     walker_.hints_.set(key, 1);
     return true;
   }
 
   bool may_be_directory(PathView path) {
-    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), MountPath(mount_, path));
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), mount_.cache_path(path));
     return !info || (*info && (*info)->is_dir());
   }
 
@@ -226,7 +226,7 @@ class TreeWalker::NoFillSource final : public CachedSource {
 
   Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
     std::optional<Bytes> payload;
-    const MountPath target(mount_, file);
+    const CachePath target = mount_.cache_path(file);
     if (mount_.serves(file)) payload = walker_.reads_.try_payload(target);
     if (!payload) {
       mount_.counters().add(CacheCounter::bypass);
@@ -326,7 +326,7 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
 }
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  const MountPath target(mount_, path);
+  const CachePath target = mount_.cache_path(path);
   // The size usually comes from the cached listing that led to this file.
   const CachedStat info = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : std::nullopt;
   const bool is_small_file =

@@ -3,7 +3,7 @@
 #include <deque>
 #include <utility>
 
-#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/write_path.h"
 
@@ -24,8 +24,8 @@ Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, Ob
 // A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
 // mutation may explain it.
 bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
-  // Each lookup has its own MountPath, so that the second one sees the mutations of other processes in between.
-  const auto look_up = [&] { return reader_.lookup(MountPath(mount_, path).at, kind, ctx.deadline).hit; };
+  // Each lookup has its own CachePath, so that the second one sees the mutations of other processes in between.
+  const auto look_up = [&] { return reader_.lookup(mount_.cache_path(path), kind, ctx.deadline).hit; };
   const std::optional<CacheHit> before = look_up();
   if (!before) return true;
   ++report.objects;

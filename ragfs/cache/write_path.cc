@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <array>
 #include <concepts>
-#include <deque>
-#include <iterator>
 #include <type_traits>
 #include <utility>
 
@@ -45,27 +43,13 @@ bool may_land_late(const R& result) {
          (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
 }
 
-// True for the errors after which a rename or removal has certainly not happened.
-bool had_no_effect(const Result<void>& result) {
-  if (result) return false;
-  switch (result.error().code) {
-    case ErrorCode::not_found:
-    case ErrorCode::already_exists:
-    case ErrorCode::not_a_directory:
-    case ErrorCode::is_a_directory:
-    case ErrorCode::directory_not_empty:
-    case ErrorCode::permission_denied: return true;
-    default: return false;
-  }
-}
-
 }  // namespace
 
 // One write, of one path or of a batch.
 class WritePath::Write {
  public:
   Write(WritePath& writes, const Context& ctx, MutationPlan plan)
-      : writes_(writes), ctx_(ctx), plan_(std::move(plan)) {}
+      : writes_(writes), ctx_(ctx), mutation_(writes.domain_.gate(), writes.domain_.writer(), std::move(plan)) {}
 
   // `call_backend(ctx)` returns a result, or a vector with one result per change.
   template <typename Call, typename R = std::invoke_result_t<const Call&, const Context&>>
@@ -87,24 +71,23 @@ class WritePath::Write {
     const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
     std::vector<NewValue> values;
     if constexpr (kWritesFiles) {
-      // Aliased files are never cached. After an unknown outcome, the file's content is uncertain. After the mount's
-      // root has moved, its cache keys are wrong.
-      if (!aliased && !late && !whole_backend_) values = collect_values(changes, results, began_ns);
+      // Aliased files are never cached. After an unknown outcome, the file's content is uncertain.
+      if (!aliased && !late) values = collect_values(changes, results, began_ns);
     }
 
     // Step 3: invalidate the affected entries, even if the call failed.
     for (const Change& change : changes) {
-      if (aliased) discover_real_location(change.target->path);
-      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.target->path);
+      if (aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
+      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
     }
     const bool succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); });
-    mutation_->commit({.succeeded = succeeded, .may_land_late = late});
+    mutation_.commit({.succeeded = succeeded, .may_land_late = late});
 
     // Step 4: store the new contents and delete the other entries.
     for (size_t i = 0; i < results.size(); ++i) {
       if (proves_existence && results[i].has_value() && !aliased && !late) add_known_path(changes[i], began_ns);
     }
-    if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
+    if (const Result<void> published = mutation_.publish(values, ctx_.deadline); !published) {
       for (auto& one : results) {
         if (one.has_value()) one = std::unexpected(published.error());
       }
@@ -122,14 +105,14 @@ class WritePath::Write {
   }
 
   template <typename Call>
-  auto run(const MountPath& target, const Call& call_backend) {
-    const Change change{&target};
+  auto run(PathView target, const Call& call_backend) {
+    const Change change{target};
     return run(std::span(&change, 1), call_backend);
   }
 
   template <typename Call>
-  auto run(const MountPath& source, const MountPath& target, const Call& call_backend) {
-    const std::array<Change, 2> changes = {Change{&source}, Change{&target}};
+  auto run(PathView source, PathView target, const Call& call_backend) {
+    const std::array<Change, 2> changes = {Change{source}, Change{target}};
     return run(std::span<const Change>(changes), call_backend);
   }
 
@@ -138,7 +121,7 @@ class WritePath::Write {
   R call_under_locks(std::span<const Change> changes, const Call& call_backend) {
     if (const Result<void> held = check_lock(ctx_); !held) return fail_all<R>(changes.size(), held.error());
     std::optional<Context> locked;
-    if (mutation_->intent_lock() != nullptr) locked.emplace(ctx_).intent_lock = mutation_->intent_lock();
+    if (mutation_.intent_lock() != nullptr) locked.emplace(ctx_).intent_lock = mutation_.intent_lock();
     R result = call_backend(locked ? *locked : ctx_);
     if (check_lock(ctx_)) return result;
     // The change may have come before or after those of the lock's next holder.
@@ -152,63 +135,48 @@ class WritePath::Write {
     return result;
   }
 
-  Result<void> lock(MutationPlan plan, Deadline deadline) {
-    mutation_.emplace(writes_.domain_.gate(), writes_.domain_.writer(), std::move(plan));
-    return mutation_->lock(deadline);
-  }
-
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
-    if (Result<void> locked = lock(std::move(plan_), deadline); !locked) return locked;
-    // A nested mount shows a subdirectory of another mount and builds its cache keys from that directory's path. Once
-    // the directory is renamed or removed, the keys no longer identify the affected entries.
-    whole_backend_ = writes_.mount_.root_moved();
-    if (whole_backend_) {
-      if (Result<void> locked = lock(writes_.plan_subtree(PathView()), deadline); !locked) return locked;
-    }
-    if (adds_entry && !whole_backend_) {
-      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().target->path);
-      if (!ctx_.bypass_cache) collect_hints(*changes.front().target);
+    if (Result<void> locked = mutation_.lock(deadline); !locked) return locked;
+    if (adds_entry) {
+      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
+      if (!ctx_.bypass_cache) collect_hints(changes.front().path);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
-    return mutation_->begin(has_content || proves_existence, deadline);
+    return mutation_.begin(has_content || proves_existence, deadline);
   }
 
-  void collect_hints(const MountPath& target) {
+  void collect_hints(PathView target) {
     const auto is_cached_file = [&] {
-      if (!writes_.mount_.serves(target.path)) return false;
-      const std::optional<CacheHit> hit = writes_.domain_.reader().try_lookup(target.at, ObjectKind::file);
+      if (!writes_.mount_.serves(target)) return false;
+      const std::optional<CacheHit> hit =
+          writes_.domain_.reader().try_lookup(writes_.mount_.cache_path(target), ObjectKind::file);
       return hit && !writes_.mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns);
     };
     was_absent_ = listings_->was_absent();
     was_file_ = listings_->was_file() || (!was_absent_ && is_cached_file());
-    had_parent_ = was_file_ || listings_->had_parent() || writes_.directories_.is_expected(target.path.parent());
+    had_parent_ = was_file_ || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
   }
 
   // Tells KnownDirectories that the changed path exists.
   void add_known_path(const Change& change, int64_t began_ns) {
-    const std::optional<Stamp> commit = mutation_->undisturbed_commit();
+    const std::optional<Stamp> commit = mutation_.undisturbed_commit();
     if (!commit) return;
-    if (change.is_mkdir) return writes_.directories_.on_mkdir(change.target->path, *commit, began_ns);
-    writes_.directories_.on_written(change.target->path, *commit, began_ns);
+    if (change.is_mkdir) return writes_.directories_.on_mkdir(change.path, *commit, began_ns);
+    writes_.directories_.on_written(change.path, *commit, began_ns);
   }
 
   template <typename R>
   void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
-    const std::optional<Stamp> commit = mutation_->undisturbed_commit();
+    const std::optional<Stamp> commit = mutation_.undisturbed_commit();
     if (!commit) return;
     if constexpr (std::same_as<R, Result<WriteResult>>) {
       listings_->on_written(ctx_, result->meta, *commit);
     } else {
       listings_->on_mkdir(ctx_, *commit, began_ns);
     }
-  }
-
-  void discover_real_location(PathView path) {
-    const Path directory = writes_.real_directory(ctx_, path);
-    mutation_->discover(MountPath(writes_.mount_, directory).at.path);
   }
 
   // Returns the values to store. Also notes the written versions, which OutsideChanges needs right after the commit.
@@ -218,8 +186,7 @@ class WritePath::Write {
     std::vector<NewValue> values;
     for (size_t i = 0; i < results.size(); ++i) {
       if (!results[i]) continue;
-      identity.own_writes.add(identity.object_id(changes[i].target->at.path, ObjectKind::file),
-                              results[i]->meta.version);
+      identity.own_writes.add(identity.object_id(changes[i].path, ObjectKind::file), results[i]->meta.version);
       if (!changes[i].content) continue;
       if (std::optional<NewValue> value = writes_.value_to_store(ctx_, changes[i], *results[i])) {
         value->began_ns = began_ns;
@@ -231,109 +198,88 @@ class WritePath::Write {
 
   WritePath& writes_;
   const Context& ctx_;
-  MutationPlan plan_;  // until begin()
-  std::optional<Mutation> mutation_;
+  Mutation mutation_;
   std::optional<ListingUpdate> listings_;  // for one file write or mkdir in an object store
   bool was_absent_ = false;
   bool was_file_ = false;
   bool had_parent_ = false;
-  bool whole_backend_ = false;
 };
 
 // --- Operations on one path ---
 
 FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
     return backend_.create(locked, path);
   });
 }
 
 Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag) {
-  const MountPath target(mount_, path);
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
-  const Change change{&target, whole_file ? std::optional(data) : std::nullopt};
-  Write write(*this, ctx, plan_file(target));
+  const Change change{path, whole_file ? std::optional(data) : std::nullopt};
+  Write write(*this, ctx, plan_file(path));
   return write.run(std::span(&change, 1), [&](const Context& locked) {
     return backend_.write(write.hinted(locked), path, data, offset, flag);
   });
 }
 
 Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
     return backend_.write_from(locked, path, source, flag);
   });
 }
 
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                  std::string_view replacement) {
-  const MountPath target(mount_, path);
-  Write write(*this, ctx, plan_file(target));
+  Write write(*this, ctx, plan_file(path));
   return write.run(
-      target, [&](const Context& locked) { return backend_.compare_and_write(locked, path, expected, replacement); });
+      path, [&](const Context& locked) { return backend_.compare_and_write(locked, path, expected, replacement); });
 }
 
 FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_file(target)).run(target, [&](const Context& locked) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
     return backend_.truncate(locked, path, size);
   });
 }
 
 FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  const MountPath target(mount_, path);
-  const Change change{.target = &target, .is_mkdir = true};
-  Write write(*this, ctx, plan_path(target));
+  const Change change{.path = path, .is_mkdir = true};
+  Write write(*this, ctx, plan_path(path));
   return write.run(std::span(&change, 1),
                    [&](const Context& locked) { return backend_.mkdir(write.hinted(locked), path, mode); });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
     return backend_.touch(locked, path);
   });
 }
 
 FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
     return backend_.chmod(locked, path, mode);
   });
 }
 
 FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  const MountPath target(mount_, path);
-  Write write(*this, ctx, plan_path(target));
-  return write.run(target, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected); });
+  Write write(*this, ctx, plan_path(path));
+  return write.run(path, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected); });
 }
 
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_path(target)).run(target, [&](const Context& locked) {
-    // A nested mount whose root is `path` must stop caching before the backend changes; see Write::begin().
-    const NestedRoots::Marked moved_roots = mount_.identity()->nested.mark_moved(real_identity_path(ctx, path));
-    FlaggedResult<void> result = backend_.remove(locked, path);
-    if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
-    return result;
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+    return backend_.remove(locked, path);
   });
 }
 
 FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [&](const Context& locked) {
-    mount_.identity()->nested.mark_subtree_moved(real_identity_path(ctx, path));
+  return Write(*this, ctx, plan_subtree(path)).run(path, [&](const Context& locked) {
     return backend_.remove_all(locked, path);
   });
 }
 
 Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
-  const MountPath target(mount_, path);
-  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [](const Context&) {
-    return FlaggedResult<void>();
-  });
+  return Write(*this, ctx, plan_subtree(path)).run(path, [](const Context&) { return FlaggedResult<void>(); });
 }
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
@@ -341,16 +287,16 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
   const FileSystemTraits& traits = backend_.traits();
   if (traits.implicit_directories && traits.recursive_listing) return backend_.ensure_parent_dirs(ctx, path, mode);
   // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
-  const MountPath target(mount_, path);
-  const ReadStart start = directories_.is_enabled() ? domain_.fills().begin_fill(target.at, ctx.deadline) : ReadStart();
+  const ReadStart start =
+      directories_.is_enabled() ? domain_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
   if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) {
     directories_.add(path.parent(), *parent, start.stamp, start.time_ns);
     return {};
   }
   MutationPlan plan = new_plan();
-  plan.lock(target.at.path, PathLockKind::exact);
-  plan.affect_ancestors(target.at.path);
-  return Write(*this, ctx, std::move(plan)).run(target, [&](const Context& locked) {
+  plan.lock(path, PathLockKind::exact);
+  plan.affect_ancestors(path);
+  return Write(*this, ctx, std::move(plan)).run(path, [&](const Context& locked) {
     return backend_.ensure_parent_dirs(locked, path, mode);
   });
 }
@@ -358,58 +304,44 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 // --- Operations on several paths ---
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to) {
-  const MountPath source(mount_, from);
-  const MountPath target(mount_, to);
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
-  for (const PathView side : {source.at.path, target.at.path}) {
+  for (const PathView side : {from, to}) {
     plan.lock(side, PathLockKind::subtree);
     plan.affect_subtree(side);  // even for a file, because another process may replace it with a directory
     if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
   }
-  return Write(*this, ctx, std::move(plan)).run(source, target, [&](const Context& locked) {
-    // Nested mounts stop caching, as in remove(). A rename only replaces an empty directory, so no root is below `to`.
-    NestedRoots& roots = mount_.identity()->nested;
-    NestedRoots::Marked moved_roots = roots.mark_subtree_moved(real_identity_path(ctx, from));
-    std::ranges::move(roots.mark_moved(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
-    FlaggedResult<void> result = backend_.rename(locked, from, to);
-    if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
-    return result;
+  return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
+    return backend_.rename(locked, from, to);
   });
 }
 
 FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathView to) {
-  const MountPath source(mount_, from);
-  const MountPath target(mount_, to);
-  MutationPlan plan = plan_path(source);
-  plan.lock(target.at.path, PathLockKind::exact);
-  plan.affect_path(target.at.path);
+  MutationPlan plan = plan_path(from);
+  plan.lock(to, PathLockKind::exact);
+  plan.affect_path(to);
   // If the source is a symlink to a directory, paths appear below the target.
-  if (backend_.traits().symlinks) plan.affect_subtree(target.at.path);
-  return Write(*this, ctx, std::move(plan)).run(source, target, [&](const Context& locked) {
+  if (backend_.traits().symlinks) plan.affect_subtree(to);
+  return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
     return backend_.replace(locked, from, to);
   });
 }
 
 Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
-  const MountPath source(mount_, from);
-  const MountPath target(mount_, to);
   MutationPlan plan = new_plan();
-  plan_copy(source, target, plan);
-  return Write(*this, ctx, std::move(plan)).run(target, [&](const Context& locked) {
+  plan_copy(from, to, plan);
+  return Write(*this, ctx, std::move(plan)).run(to, [&](const Context& locked) {
     return backend_.copy(locked, from, to);
   });
 }
 
 std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  std::deque<MountPath> targets;
   std::vector<Change> changes;
   MutationPlan plan = new_plan();
   for (const WriteItem& item : items) {
-    const MountPath& target = targets.emplace_back(mount_, item.path);
-    changes.push_back({&target, item.data});
-    plan.lock(target.at.path, PathLockKind::exact);
-    plan.affect_file(target.at.path);
+    changes.push_back({item.path, item.data});
+    plan.lock(item.path, PathLockKind::exact);
+    plan.affect_file(item.path);
   }
   return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
     return backend_.write_many(locked, items);
@@ -417,14 +349,11 @@ std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::
 }
 
 std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  std::deque<MountPath> sources;
-  std::deque<MountPath> targets;
   std::vector<Change> changes;
   MutationPlan plan = new_plan();
   for (const CopyItem& item : items) {
-    const MountPath& target = targets.emplace_back(mount_, item.to);
-    changes.push_back({&target});
-    plan_copy(sources.emplace_back(mount_, item.from), target, plan);
+    changes.push_back({item.to});
+    plan_copy(item.from, item.to, plan);
   }
   return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
     return backend_.copy_many(locked, items);
@@ -433,51 +362,46 @@ std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::s
 
 // --- Plans ---
 
-MutationPlan WritePath::plan_file(const MountPath& target) const {
+MutationPlan WritePath::plan_file(PathView target) const {
   MutationPlan plan = new_plan();
-  plan.lock(target.at.path, PathLockKind::exact);
-  plan.affect_file(target.at.path);
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_file(target);
   return plan;
 }
 
-MutationPlan WritePath::plan_path(const MountPath& target) const {
+MutationPlan WritePath::plan_path(PathView target) const {
   MutationPlan plan = new_plan();
-  plan.lock(target.at.path, PathLockKind::exact);
-  plan.affect_path(target.at.path);
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_path(target);
   return plan;
 }
 
-MutationPlan WritePath::plan_subtree(PathView identity_path) const {
+MutationPlan WritePath::plan_subtree(PathView path) const {
   MutationPlan plan = new_plan();
-  plan.lock(identity_path, PathLockKind::subtree);
-  plan.affect_subtree(identity_path);
-  plan.expect_entries_below(identity_path);
+  plan.lock(path, PathLockKind::subtree);
+  plan.affect_subtree(path);
+  plan.expect_entries_below(path);
   return plan;
 }
 
-void WritePath::plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan) {
-  plan.lock(source.at.path, PathLockKind::shared);
-  plan.lock(target.at.path, PathLockKind::exact);
-  plan.affect_file(target.at.path);
-  plan.affect_ancestors(target.at.path);  // a copy creates the missing ones
+void WritePath::plan_copy(PathView source, PathView target, MutationPlan& plan) {
+  plan.lock(source, PathLockKind::shared);
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_file(target);
+  plan.affect_ancestors(target);  // a copy creates the missing ones
 }
 
 std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Change& change,
                                                   const WriteResult& written) const {
-  const MountPath& target = *change.target;
+  const PathView target = change.path;
   const std::string_view data = *change.content;
-  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
-  // With `write_admission: read_before`, `filled` approximates the set of keys that this process has read.
-  const FilledKeys* const filled = mount_.filled_keys();
-  const bool worth_storing = filled == nullptr || policy.preferred ||
-                             filled->may_contain(domain_.tiers().key_hash(target.at, ObjectKind::file));
-  const bool allowed =
-      mount_.serves(target.path) && policy.may_fill && worth_storing && data.size() <= policy.max_bytes;
+  const CacheDecision policy = mount_.policy().cache_policy(target, CacheOp::write, ctx);
+  const bool allowed = mount_.serves(target) && policy.may_fill && data.size() <= policy.max_bytes;
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();
   if (!allowed || !complete || !written.meta.cacheable) return std::nullopt;
-  mount_.report_cached(target.path, ObjectKind::file);
-  return NewValue{target.at.path, data, written.meta, {.preferred = policy.preferred}};
+  mount_.report_cached(target, ObjectKind::file);
+  return NewValue{target, data, written.meta, {.preferred = policy.preferred}};
 }
 
 // --- Symlinks ---
@@ -497,16 +421,6 @@ bool WritePath::ends_in_symlink(const Context& ctx, PathView path, PathView real
   if (!resolved) return resolved.error().code != ErrorCode::not_found;
   const Result<Path> plain = Path::join(real_parent, path.name());
   return !plain || *plain != *resolved;
-}
-
-// The roots of nested mounts are registered under their real paths.
-Path WritePath::real_identity_path(const Context& ctx, PathView path) const {
-  Path real(path);
-  if (backend_.traits().symlinks && mount_.identity()->nested.any() && !path.is_root()) {
-    const Result<Path> parent = backend_.resolve(ctx, path.parent());
-    if (Result<Path> joined = parent ? Path::join(*parent, path.name()) : parent) real = *std::move(joined);
-  }
-  return Path(MountPath(mount_, real).at.path);
 }
 
 }  // namespace ragfs

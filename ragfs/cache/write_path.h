@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/coherence/mutation.h"
+#include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/known_directories.h"
 #include "ragfs/cache/mount_state.h"
 
@@ -44,9 +44,6 @@ class WritePath {
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
 
-  // False if the items of a batch should be written one by one. That includes a mount whose root has moved
-  // (MountState::root_moved()), which locks the whole tree instead of using a plan.
-  bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved(); }
   // Each runs as one mutation. The paths must be distinct. The copies must be able to run in any order; see
   // are_independent() in file_system.h.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
@@ -56,23 +53,21 @@ class WritePath {
   Result<void> invalidate(const Context& ctx, PathView path);
 
  private:
-  // A path that a backend call changes. A MountPath has two forms: `path` is relative to the mount, for the backend;
-  // `at.path` is relative to the identity's root, for keys, records and locks.
+  // A path that a backend call changes.
   struct Change {
-    const MountPath* target;
+    PathView path;
     std::optional<std::string_view> content = {};  // of a whole-file write
     bool is_mkdir = false;
   };
   class Write;
 
   MutationPlan new_plan() const { return MutationPlan(*mount_.identity(), backend_.traits()); }
-  // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates. Its paths are
-  // relative to the identity's root, like `identity_path`. Other PathView arguments are relative to the mount.
-  MutationPlan plan_file(const MountPath& target) const;    // for an operation that applies only to files
-  MutationPlan plan_path(const MountPath& target) const;    // `target` may be a directory, so its listing is affected
-  MutationPlan plan_subtree(PathView identity_path) const;  // locks and affects everything at and below the path
+  // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates.
+  MutationPlan plan_file(PathView target) const;   // for an operation that applies only to files
+  MutationPlan plan_path(PathView target) const;   // `target` may be a directory, so its listing is affected
+  MutationPlan plan_subtree(PathView path) const;  // locks and affects everything at and below the path
   // Adds one copy to `plan`. The source gets a shared lock and is not affected.
-  static void plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan);
+  static void plan_copy(PathView source, PathView target, MutationPlan& plan);
 
   // The value to store after a whole-file write, if the policy admits it.
   std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
@@ -81,8 +76,6 @@ class WritePath {
   Path real_directory(const Context& ctx, PathView path) const;
   // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;
-  // `path` within the identity, with the symlinks in its parent resolved.
-  Path real_identity_path(const Context& ctx, PathView path) const;
 
   MountState& mount_;
   FileSystem& backend_;

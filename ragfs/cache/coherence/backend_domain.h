@@ -1,7 +1,6 @@
 // BackendDomain: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
 //
-// The directory of one mount can contain that of another. If both mounts are in one configuration, they share the outer
-// identity, and the inner mount is "nested" (nested_roots.h). Otherwise they have separate logs, and presence locks
+// If the directory of one client contains that of another, they have separate identities and logs. Presence locks then
 // make them revalidate their hits (ragfs/coordination).
 //
 // Thread-safety: a BackendDomain may be used from any thread. A CachePath belongs to one call.
@@ -14,10 +13,10 @@
 #include <optional>
 
 #include "ragfs/base/random.h"
-#include "ragfs/cache/coherence/nested_roots.h"
 #include "ragfs/cache/coherence/own_writes.h"
+#include "ragfs/cache/coherence/scan_listener.h"
 #include "ragfs/cache/format/key_space.h"
-#include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/cache/stats/hot_keys.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/locks/path_lock_table.h"
@@ -25,7 +24,6 @@
 namespace ragfs {
 
 class Confirmations;
-class Scanner;
 
 // How a mount uses its backend identity.
 struct IdentityUse {
@@ -59,7 +57,6 @@ struct BackendDomain {
   // Serializes this process's conflicting mutations, so that each can store its value (mutation.h). These locks are
   // internal to the cache and independent of the users' path locks.
   PathLockTable mutation_locks;
-  NestedRoots nested;    // mounts whose root is a subdirectory of this identity
   OwnWrites own_writes;  // distinguishes this process's writes from outside changes
   HotKeys hot;           // the most frequently read entries, for warming the cache
 };
@@ -68,7 +65,7 @@ struct BackendDomain {
 class CachePath {
  public:
   CachePath(const BackendDomain& backend_in, PathView path_in, Confirmations* confirmations_in = nullptr,
-            Scanner* scanner_in = nullptr)
+            ScanListener* scanner_in = nullptr)
       : backend(&backend_in), path(path_in), confirmations(confirmations_in), scanner(scanner_in) {}
 
   // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
@@ -101,9 +98,9 @@ class CachePath {
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
   const BackendDomain* backend;
-  PathView path;                 // relative to the identity's root
+  PathView path;                 // relative to the backend's root
   Confirmations* confirmations;  // of the mount; nullptr outside a mount
-  Scanner* scanner;              // of the mount; nullptr unless it scans
+  ScanListener* scanner;         // of the mount; nullptr unless it scans
   // The call has waited for a version check, a listing or the epoch record. It then counts as a miss.
   mutable bool waited_for_backend = false;
 

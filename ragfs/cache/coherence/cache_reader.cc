@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/scan/scanner.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -59,15 +58,8 @@ bool calls_for_scan(const CachePath& at, Validity validity, const EnvelopeInfo& 
 
 }  // namespace
 
-CacheReader::CacheReader(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
-                         NegativeCache& negatives, CacheCounters& counters)
-    : verify_dram_(config.verify_dram),
-      verify_inherited_(config.verify_inherited),
-      clock_(clock),
-      tiers_(tiers),
-      near_(tiers.near()),
-      negatives_(negatives),
-      counters_(counters) {}
+CacheReader::CacheReader(const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters)
+    : clock_(clock), tiers_(tiers), near_(tiers.near()), negatives_(negatives), counters_(counters) {}
 
 template <typename Header>
 inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const Bytes& object,
@@ -79,7 +71,7 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
   // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
-  const bool may_confirm = validity == Validity::valid || (validity == Validity::unconfirmed && verify_inherited_) ||
+  const bool may_confirm = validity == Validity::valid || validity == Validity::unconfirmed ||
                            (validity == Validity::stale_path && entry.info.kind == ObjectKind::listing);
   const std::optional<ReadStart> start = may_confirm ? at.confirmations->find_for(at, entry) : std::nullopt;
   if (!start) return validity;
@@ -102,8 +94,7 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
 
 bool CacheReader::should_verify_checksum(Tier tier) const {
   const bool in_memory = tier == Tier::near || tiers_.provider().capabilities().zero_copy;
-  if (!in_memory || verify_dram_ == VerifyDram::always) return true;
-  if (verify_dram_ == VerifyDram::off) return false;
+  if (!in_memory) return true;
   thread_local uint32_t hits = 0;
   return ++hits % kChecksumOneIn == 0;
 }
@@ -189,19 +180,15 @@ LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetc
   if (query.is_current && may_need_confirmation(query.at, validity, decoded->info.filled_at_ns)) {
     validity = apply_confirmation(query.at, validity, *decoded);
   }
-  const bool scan_may_help =
-      query.at.scanner != nullptr && query.is_current && (verify_inherited_ || validity == Validity::valid);
+  const bool scan_may_help = query.at.scanner != nullptr && query.is_current;
   if (scan_may_help && calls_for_scan(query.at, validity, decoded->info)) {
-    query.at.scanner->report(query.at.path, query.kind, Scanner::Event::unconfirmed);
+    query.at.scanner->report(query.at.path, query.kind, ScanListener::Event::unconfirmed);
   }
   if (validity == Validity::valid) return {.hit = CacheHit{std::move(object), *decoded}};
   counters_.add(rejection_counter(validity));
   if (tier == Tier::near) near_->count(NearCounter::stale);
-  // With `inherited: discard`, an unconfirmed entry is a miss. That setting does not apply without a current view,
-  // because every entry is then unconfirmed.
-  const bool revalidates = verify_inherited_ || !query.is_current || !rule_enabled(Rule::kInheritedDiscard);
   const bool has_version = query.kind == ObjectKind::file;
-  if (validity != Validity::unconfirmed || !revalidates || !has_version) return {};
+  if (validity != Validity::unconfirmed || !has_version) return {};
   return {.unconfirmed = CacheHit{std::move(object), *decoded}};
 }
 
@@ -223,7 +210,7 @@ LookupResult CacheReader::accept_from_provider(const Query& query, GetResult fet
   if (result.copied_to_near) copy_to_near(query, *result.hit);
   // Another process may have stored the entry.
   if (result.hit && query.at.scanner != nullptr && !tiers_.provider().capabilities().zero_copy) {
-    query.at.scanner->report(query.at.path, query.kind, Scanner::Event::stored);
+    query.at.scanner->report(query.at.path, query.kind, ScanListener::Event::stored);
   }
   return result;
 }
@@ -236,7 +223,7 @@ void CacheReader::copy_to_near(const Query& query, const CacheHit& hit) {
   options.prefetched = query.near_copy == NearCopy::prefetch;
   options.preferred = info.kind == ObjectKind::listing;
   if (info.expires_at_ns != 0) options.ttl_ms = std::max<int64_t>((info.expires_at_ns - clock_.now_ns()) / kNsPerMs, 1);
-  near_->put(query.key, {.header = {}, .payload = hit.object.view()}, options, NearCounter::copies);
+  near_->put(query.key, {.header = {}, .payload = hit.object.view()}, options);
 }
 
 LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline deadline) {

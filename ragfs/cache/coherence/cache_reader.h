@@ -15,12 +15,11 @@
 #include <span>
 #include <vector>
 
-#include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
-#include "ragfs/cache/coherence/coherence_config.h"
 #include "ragfs/cache/coherence/validation.h"
-#include "ragfs/cache/negative_cache.h"
+#include "ragfs/cache/stats/cache_counters.h"
+#include "ragfs/cache/tiers/negative_cache.h"
 
 namespace ragfs {
 
@@ -42,8 +41,7 @@ enum class NearCopy : uint8_t { no, yes, prefetch };
 
 class CacheReader {
  public:
-  CacheReader(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives,
-              CacheCounters& counters);
+  CacheReader(const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters);
 
   // Looks in the near cache, then in the provider. A provider error counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
@@ -98,8 +96,6 @@ class CacheReader {
   bool should_verify_checksum(Tier tier) const;
   void drop_damaged(const CacheKey& key, Tier tier, Deadline deadline);
 
-  const VerifyDram verify_dram_;
-  const bool verify_inherited_;
   const DomainClock& clock_;
   CacheTiers& tiers_;
   NearTier* const near_;  // of tiers_; may be nullptr

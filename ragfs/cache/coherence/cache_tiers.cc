@@ -12,7 +12,7 @@ CacheTiers::CacheTiers(std::string_view name_space, std::shared_ptr<CacheProvide
       near_(near ? std::make_unique<NearTier>(std::move(near)) : nullptr) {}
 
 void CacheTiers::put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options) {
-  if (near_ && stamp.epoch != 0) near_->put(key, value, options, NearCounter::puts);
+  if (near_ && stamp.epoch != 0) near_->put(key, value, options);
 }
 
 void CacheTiers::clear_near() {

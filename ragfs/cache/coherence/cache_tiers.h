@@ -10,8 +10,8 @@
 
 #include "ragfs/cache/coherence/backend_domain.h"
 #include "ragfs/cache/format/key_space.h"
-#include "ragfs/cache/guarded_provider.h"
-#include "ragfs/cache/near_tier.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
+#include "ragfs/cache/tiers/near_tier.h"
 
 namespace ragfs {
 

@@ -2,7 +2,7 @@
 
 #include <cstring>
 
-#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/format/envelope.h"
 
 namespace ragfs {

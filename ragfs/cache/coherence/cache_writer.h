@@ -11,15 +11,20 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/coherence/coherence_config.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_plan.h"
 
 namespace ragfs {
 
+// What a mutation returns if the cache cannot be updated. Reads stay coherent in both modes.
+enum class FailureMode : uint8_t {
+  bypass,  // success
+  strict,  // cache_not_updated; while the circuit breaker is open, unavailable without changing the backend
+};
+
 // The content of a file after a whole-file write.
 struct NewValue {
-  PathView path;  // relative to the identity's root
+  PathView path;  // relative to the backend's root
   std::string_view data;
   FileMeta meta;
   PutOptions options;

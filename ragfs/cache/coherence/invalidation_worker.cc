@@ -26,7 +26,7 @@ bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unord
 
 }  // namespace
 
-InvalidationWorker::InvalidationWorker(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
+InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const DomainClock& clock, CacheTiers& tiers,
                                        BackendRegistry& backends, CacheCounters& counters)
     : config_(config),
       clock_(clock),

@@ -15,18 +15,25 @@
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
-#include "ragfs/cache/coherence/coherence_config.h"
 #include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/cache/stats/cache_counters.h"
 
 namespace ragfs {
+
+struct InvalidationConfig {
+  size_t max_pending = 65'536;  // deletes that wait for a retry; further ones are dropped
+  int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
+  int64_t retry_max_ms = 5'000;
+  int64_t sweep_interval_ms = 30'000;  // between sweeps for stale entries; 0 = only after `sweep_records`
+  size_t sweep_records = 4'096;        // removed directories that trigger a sweep
+};
 
 class InvalidationWorker {
  public:
   // The references must outlive this object. Its destructor discards pending work.
-  InvalidationWorker(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
+  InvalidationWorker(const InvalidationConfig& config, const DomainClock& clock, CacheTiers& tiers,
                      BackendRegistry& backends, CacheCounters& counters);
 
   // Deletes `key` until the provider confirms it, with exponential backoff.
@@ -54,7 +61,7 @@ class InvalidationWorker {
   void attempt(Retry retry);
   bool is_sweep_due();
 
-  const CoherenceConfig& config_;
+  const InvalidationConfig& config_;
   const DomainClock& clock_;
   CacheTiers& tiers_;
   BackendRegistry& backends_;

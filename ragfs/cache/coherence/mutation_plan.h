@@ -22,7 +22,7 @@ struct AffectedObject {
   ObjectId id;
 };
 
-// Paths are relative to the identity's root. Their text, and the constructor's arguments, must outlive the plan.
+// Paths are relative to the backend's root. Their text, and the constructor's arguments, must outlive the plan.
 class MutationPlan {
  public:
   MutationPlan(BackendDomain& backend, const FileSystemTraits& traits);

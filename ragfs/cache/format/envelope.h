@@ -29,7 +29,7 @@ struct EnvelopeInfo {
   uint64_t size = 0;              // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;
-  std::string_view path;     // relative to the identity's root
+  std::string_view path;     // relative to the backend's root
   std::string_view version;  // the backend's version of the path; "" = unknown
 };
 

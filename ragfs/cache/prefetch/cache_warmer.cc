@@ -15,12 +15,6 @@ constexpr uint64_t kWarmBatchBytes = uint64_t{16} << 20;  // its evictions must 
 constexpr int64_t kWarmOffloadTimeoutMs = 10'000;
 constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
 
-// The order of a walk by name, in which a directory's descendants precede its next sibling.
-bool is_walked_before(PathView a, PathView b) {
-  const auto rank = [](char c) { return c == '/' ? 0 : static_cast<int>(static_cast<unsigned char>(c)); };
-  return std::ranges::lexicographical_compare(a.text(), b.text(), {}, rank, rank);
-}
-
 }  // namespace
 
 // The keys of one lookup. It omits paths that may not be cached now, for example because they match a bypass rule.
@@ -28,22 +22,16 @@ struct CacheWarmer::Batch {
   Batch(MountState& mount, std::span<const HotKey> hot_keys) {
     for (const HotKey& key : hot_keys) {
       const PathView path = PathView::from_normal(key.path);
-      if (mount.serves(path)) keys.push_back({&targets.emplace_back(mount, path).at, key.kind});
+      if (mount.serves(path)) keys.push_back({&targets.emplace_back(mount.cache_path(path)), key.kind});
     }
   }
 
-  std::deque<MountPath> targets;  // a deque, because `keys` points into it
+  std::deque<CachePath> targets;  // a deque, because `keys` points into it
   std::vector<LookupKey> keys;
 };
 
 std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const {
-  // Hot keys are relative to the identity's root. MountPath::at holds `path` in that form. The results are converted
-  // back to mount paths, which always succeeds because they are at or below `path`.
-  std::vector<HotKey> keys = mount_.identity()->hot.top(MountPath(mount_, path).at.path, max_keys);
-  for (HotKey& key : keys) {
-    if (const std::optional<PathView> at = mount_.to_mount_path(key.path)) key.path = std::string(at->text());
-  }
-  return keys;
+  return mount_.identity()->hot.top(path, max_keys);
 }
 
 Result<void> CacheWarmer::warm(const Context& ctx, PathView path, WarmReport& report) {
@@ -102,10 +90,12 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
     return {};
   }
   WalkRules rules;
-  rules.enter = [&](const WalkItem& item) { return after.is_within(item.path) || is_walked_before(after, item.path); };
-  rules.on_unreadable = [&](PathView dir) { report.failed += is_walked_before(after, dir) ? 1 : 0; };
+  rules.enter = [&](const WalkItem& item) {
+    return after.is_within(item.path) || is_walked_before(after.text(), item.path.text());
+  };
+  rules.on_unreadable = [&](PathView dir) { report.failed += is_walked_before(after.text(), dir.text()) ? 1 : 0; };
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
-    if (!is_walked_before(after, item.path)) return true;
+    if (!is_walked_before(after.text(), item.path.text())) return true;
     // Each step first walks to `after`, which is slow in a directory that is too large for the cache. The step's time
     // therefore starts here, and is at least as long as that walk.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));

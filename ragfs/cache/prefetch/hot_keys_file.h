@@ -11,8 +11,8 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/cache/prefetch/hot_keys.h"
 #include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/stats/hot_keys.h"
 
 namespace ragfs {
 

@@ -22,9 +22,9 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread_pool.h"
-#include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/prefetch/prefetch_budget.h"
 #include "ragfs/cache/prefetch/prefetch_config.h"
+#include "ragfs/cache/stats/cache_counters.h"
 
 namespace ragfs {
 

@@ -172,18 +172,15 @@ void ReadAhead::continue_sequence(PathView path) {
 // Runs on every miss, so the cheap tests come first.
 void ReadAhead::enter_scope(PathView path) {
   if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !can_fill()) return;
-  const MountPath target(mount_, path);
-  const std::string_view scope = target.at.path.text().substr(0, scope_length(target.at.path));
+  const CachePath target = mount_.cache_path(path);
+  const std::string_view scope = target.path.text().substr(0, scope_length(target.path));
   if (!cooldown_.try_admit(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
   submit(PrefetchPriority::normal, [this, at = Path(PathView::from_normal(scope))] { read_hot(at); });
 }
 
 std::vector<ReadAhead::Item> ReadAhead::items_of(const std::vector<HotKey>& keys, Reason reason) const {
   std::vector<Item> items;
-  for (const HotKey& key : keys) {
-    if (const std::optional<PathView> path = mount_.to_mount_path(key.path))
-      items.push_back({Path(*path), key.kind, reason});
-  }
+  for (const HotKey& key : keys) items.push_back({Path(PathView::from_normal(key.path)), key.kind, reason});
   return items;
 }
 
@@ -206,8 +203,8 @@ bool ReadAhead::is_worthwhile(Reason reason) {
   return false;
 }
 
-SharedListing ReadAhead::cached_listing(const MountPath& target) {
-  const LookupKey key{&target.at, ObjectKind::listing};
+SharedListing ReadAhead::cached_listing(const CachePath& target) {
+  const LookupKey key{&target, ObjectKind::listing};
   const auto found = reader_.lookup_many({&key, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
   const auto view = ListingView::parse(found.front().hit->envelope.payload);
@@ -216,7 +213,7 @@ SharedListing ReadAhead::cached_listing(const MountPath& target) {
 
 SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
   if (!may_read(directory, ObjectKind::listing)) return nullptr;
-  const MountPath target(mount_, directory);
+  const CachePath target = mount_.cache_path(directory);
   if (SharedListing listing = cached_listing(target)) return listing;
   if (!executor_.may_continue(mount_.counters())) return nullptr;
   Context ctx;
@@ -300,9 +297,9 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
 bool ReadAhead::is_futile(const Item& item) {
   const PathView path = item.path;
   if (path.is_root()) return false;
-  const MountPath parent(mount_, path.parent());
+  const CachePath parent = mount_.cache_path(path.parent());
   const std::optional<CacheHit> listing =
-      item.kind == ObjectKind::file ? reader_.try_lookup(parent.at, ObjectKind::listing) : std::nullopt;
+      item.kind == ObjectKind::file ? reader_.try_lookup(parent, ObjectKind::listing) : std::nullopt;
   const std::optional<ListingView> view = listing ? ListingView::parse(listing->envelope.payload) : std::nullopt;
   if (!view) return hints_.get(hint_key(path, item.kind)) != 0;
   const std::optional<FileInfo> entry = view->find(path.name());
@@ -313,20 +310,20 @@ void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority prio
   expire_unread();
   if (!can_fill()) return count(CacheCounter::prefetch_dropped);
   const size_t limit = executor_.config().max_objects;
-  std::deque<MountPath> targets;
+  std::deque<CachePath> targets;
   std::vector<const Item*> candidates;
   std::vector<LookupKey> keys_to_find;
   for (const Item& item : items) {
     if (candidates.size() >= limit * kCandidatesPerObject) break;
     if (!may_read(item.path, item.kind)) continue;
-    const MountPath& target = targets.emplace_back(mount_, item.path);
+    const CachePath& target = targets.emplace_back(mount_.cache_path(item.path));
     // Skip the lookup of an entry that is probably in memory. If it is absent or invalid, only a prefetch is lost.
-    if (tiers_.may_hold_in_memory(target.at, item.kind) || is_futile(item)) {
+    if (tiers_.may_hold_in_memory(target, item.kind) || is_futile(item)) {
       targets.pop_back();
       continue;
     }
     candidates.push_back(&item);
-    keys_to_find.push_back({&target.at, item.kind});
+    keys_to_find.push_back({&target, item.kind});
   }
   Context ctx;
   if (keys_to_find.empty() || !keys_to_find.front().at->make_current(ctx.deadline)) return;
@@ -342,7 +339,7 @@ void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority prio
       continue;
     }
     if (reads->items.size() >= limit) break;
-    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at, ctx.deadline)) continue;
+    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i], ctx.deadline)) continue;
     reads->items.push_back(*candidates[i]);
   }
   const size_t threads = is_remote(mount_.backend().traits()) ? executor_.config().concurrency : 1;
@@ -356,9 +353,9 @@ void ReadAhead::read_remaining(Reads& reads) {
   for (size_t i = reads.next++; i < reads.items.size(); i = reads.next++) {
     if (!executor_.may_continue(mount_.counters())) return;
     const Item& item = reads.items[i];
-    const MountPath target(mount_, item.path);
+    const CachePath target = mount_.cache_path(item.path);
     // A reader may have been faster.
-    if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target.at, item.kind)) continue;
+    if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target, item.kind)) continue;
     // With is_prefetch, the new entries are evicted first until they are read. The items of warm() are not predictions
     // but restore the working set, so they are stored as ordinary entries.
     Context ctx;
@@ -367,7 +364,7 @@ void ReadAhead::read_remaining(Reads& reads) {
   }
 }
 
-bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath& target) {
+bool ReadAhead::read_item(const Context& ctx, const Item& item, const CachePath& target) {
   RAGFS_PAUSE_POINT("prefetch.before_read");
   const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, target, item.kind);
   if (!loaded) {

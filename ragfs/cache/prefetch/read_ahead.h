@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/cooldown_table.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/path_hints.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
@@ -72,7 +72,7 @@ class ReadAhead {
     if (!path.is_root()) count_waste(path.parent(), ObjectKind::listing);
   }
 
-  // Loads these keys in the background. Their paths are relative to the identity's root.
+  // Loads these keys in the background.
   void warm(const std::vector<HotKey>& keys);
 
   // Starts no more tasks, interrupts the running ones and waits for them. Returns false at the deadline.
@@ -105,7 +105,7 @@ class ReadAhead {
   };
 
   uint64_t hint_key(PathView path, ObjectKind kind) const {
-    return hash64(path.text(), MountPath(mount_, path).at.absence_id() + static_cast<uint64_t>(kind));
+    return hash64(path.text(), mount_.cache_path(path).absence_id() + static_cast<uint64_t>(kind));
   }
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
   // True, and counted, while the read rate is too high for prefetching.
@@ -145,11 +145,11 @@ class ReadAhead {
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
   bool is_futile(const Item& item);
   // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
-  bool read_item(const Context& ctx, const Item& item, const MountPath& target);
+  bool read_item(const Context& ctx, const Item& item, const CachePath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
   // From the cache, after a prefetch if necessary. nullptr if that fails.
   SharedListing listing_of(const Path& directory, Reason reason);
-  SharedListing cached_listing(const MountPath& target);
+  SharedListing cached_listing(const CachePath& target);
   // True if the mount caches `path` and its cache policy allows prefetching it.
   bool may_read(PathView path, ObjectKind kind) const;
   // False while the provider is bypassed, or every hit is revalidated: a prefetch would then save no backend call.

@@ -69,9 +69,8 @@ void PageConfirmer::confirm_listing(PathView directory, const ListingVersion& ve
 
 bool PageConfirmer::confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
   if (!mount_.serves(path)) return false;
-  const MountPath target(mount_, path);
-  const bool was_used =
-      target.at.confirmations->add(target.at, kind, version_hash, start) == Confirmations::Added::used;
+  const CachePath target = mount_.cache_path(path);
+  const bool was_used = target.confirmations->add(target, kind, version_hash, start) == Confirmations::Added::used;
   outcome_.uses += was_used ? 1 : 0;
   return was_used;
 }

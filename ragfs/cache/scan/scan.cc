@@ -21,8 +21,8 @@ size_t count_spellings(const KeyLister& lister, PathView directory) {
 
 std::optional<ReadStart> Scan::begin_request(size_t max_requests) {
   if (requests_ >= max_requests || ctx_.should_stop() || !mount_.uses_cache()) return std::nullopt;
-  const MountPath root(mount_, PathView());
-  const ReadStart start{root.at.make_current(ctx_.deadline) ? root.at.view().now() : Stamp(), clock_.now_ns()};
+  const CachePath root = mount_.cache_path(PathView());
+  const ReadStart start{root.make_current(ctx_.deadline) ? root.view().now() : Stamp(), clock_.now_ns()};
   if (start.stamp.epoch == 0) {
     error_ = fail(ErrorCode::unavailable, "the invalidation log is unavailable").error();
     return std::nullopt;

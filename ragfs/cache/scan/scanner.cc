@@ -101,12 +101,12 @@ void Scanner::step(const std::vector<Report>& reports) {
   tokens_ = std::max(tokens_, std::min(tokens_ + refill, static_cast<double>(max_requests_)));
   if (!is_in_use_ || task_.stopping() || (unconfirmed.empty() && now_ns < next_scan_ns_)) return;
 
-  const MountPath root(mount_, PathView());
-  if (!root.at.make_current(Deadline::in_ns(kScannerTickNs))) return;
-  if (scanned_at_.epoch == 0) scanned_at_ = root.at.view().now();
+  const CachePath root = mount_.cache_path(PathView());
+  if (!root.make_current(Deadline::in_ns(kScannerTickNs))) return;
+  if (scanned_at_.epoch == 0) scanned_at_ = root.view().now();
   // A gap or a new epoch voids all confirmations.
-  if (now_ns >= next_scan_ns_ || root.at.check_subtrees(scanned_at_) == Freshness::revalidate) {
-    scanned_at_ = root.at.view().now();
+  if (now_ns >= next_scan_ns_ || root.check_subtrees(scanned_at_) == Freshness::revalidate) {
+    scanned_at_ = root.view().now();
     scan_plan();
   }
   for (const PathView path : unconfirmed) explore(path);

@@ -19,14 +19,8 @@
 
 namespace ragfs {
 
-class Scanner {
+class Scanner final : public ScanListener {
  public:
-  enum class Event : uint8_t {
-    stored,
-    used,
-    unconfirmed,  // a reader found an entry that is due, below the floor, or of another epoch
-  };
-
   // The most requests of one scan. 0 if the mount does not scan.
   static size_t max_requests(const CachedMountConfig& config);
 
@@ -34,10 +28,10 @@ class Scanner {
   // equally.
   Scanner(MountState& mount, const DomainClock& clock, const CachedMountConfig& config,
           std::atomic<int>& active_scanners);
-  ~Scanner();
+  ~Scanner() override;
 
   // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
-  void report(PathView path, ObjectKind kind, Event event);
+  void report(PathView path, ObjectKind kind, Event event) override;
   // Interrupts a running scan, and starts no further one.
   void stop() { task_.request_stop(); }
   // Why the last scan was incomplete and what to do, or "". Names no server or path.

@@ -1,4 +1,4 @@
-#include "ragfs/cache/near_tier.h"
+#include "ragfs/cache/tiers/near_tier.h"
 
 #include <array>
 #include <cassert>

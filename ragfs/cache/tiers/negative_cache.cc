@@ -1,4 +1,4 @@
-#include "ragfs/cache/negative_cache.h"
+#include "ragfs/cache/tiers/negative_cache.h"
 
 namespace ragfs {
 

@@ -24,7 +24,7 @@
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/stuck_keys.h"
+#include "ragfs/cache/tiers/stuck_keys.h"
 #include "ragfs/provider.h"
 
 namespace ragfs {

@@ -1,4 +1,4 @@
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence_domain.h"
 
 #include <utility>
 
@@ -23,9 +23,9 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
       tiers_(config_.name_space, std::move(provider), config_.guard, std::move(near)),
       negatives_(clock, config_.max_negative_entries),
       backends_(clock),
-      reader_(config_, clock_, tiers_, negatives_, counters_),
+      reader_(clock_, tiers_, negatives_, counters_),
       fills_(config_, clock_, tiers_, negatives_, counters_),
-      worker_(config_, clock_, tiers_, backends_, counters_),
+      worker_(config_.invalidation, clock_, tiers_, backends_, counters_),
       writer_(config_.failure_mode, clock_, tiers_, worker_, counters_),
       read_executor_(config_.batch_width),
       fork_guard_([this] {
@@ -36,7 +36,7 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
   }
 }
 
-Result<void> CoherenceDomain::new_epoch(Deadline deadline) {
+Result<void> CoherenceDomain::flush(Deadline deadline) {
   counters_.add(CacheCounter::new_epoch);
   Result<void> result;
   for (const std::shared_ptr<BackendDomain>& backend : backends_.attached()) {

@@ -1,4 +1,4 @@
-#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/fill_coordinator.h"
 
 #include <algorithm>
 #include <string>
@@ -9,7 +9,6 @@
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/scan/listing_version.h"
-#include "ragfs/cache/scan/scanner.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -80,19 +79,18 @@ ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) co
 
 template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
-                                                        const MountPath& target, ObjectKind kind,
+                                                        const CachePath& target, ObjectKind kind,
                                                         InflightTable<T>& flights, int64_t max_flight_age_ns) {
-  const ReadStart start = begin_fill(target.at, ctx.deadline);
+  const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.fill = start};
-  if (mount.root_moved()) ticket.fill.reset();  // the mount's root was renamed or removed, so its keys are wrong
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
     if (start.stamp.epoch == 0) return !rule_enabled(Rule::kNoJoinWithoutLog);
-    return target.at.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
+    return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
-  if (ticket.fill && !ctx.bypass_cache && is_valid(start.stamp)) {
-    const FlightKey key{tiers_.key_hash(target.at, kind), target.at.backend->identity_hash, target.at.path.text()};
+  if (!ctx.bypass_cache && is_valid(start.stamp)) {
+    const FlightKey key{tiers_.key_hash(target, kind), target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
     auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);
     if (entry.role == InflightTable<T>::Role::leader) {
@@ -115,7 +113,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
                                                   (wants_all && result.error().code == ErrorCode::too_large));
       ticket.aliased = entry.flight->aliased();
-      if (!mount.root_moved() && !may_be_older && !depends_on_root && !leader_interrupted) return ticket;
+      if (!may_be_older && !depends_on_root && !leader_interrupted) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
   }
@@ -138,7 +136,6 @@ Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline 
     }
   }
   ++direct_reads_;
-  counters_.add(CacheCounter::direct_read);
   return DirectRead(this);
 }
 
@@ -150,17 +147,17 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
 
 // --- Backend reads ---
 
-Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const MountPath& target) {
+Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const CachePath& target) {
   FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_);
   return load_file(ctx, mount, target, ticket);
 }
 
-Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const MountPath& target) {
+Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const CachePath& target) {
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_);
   return load_listing(ctx, mount, target, ticket);
 }
 
-Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const MountPath& target,
+Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
                                                      PathView descendant) {
   FlightTicket<SharedListing> ticket =
       admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mount.max_flight_age_ns(descendant));
@@ -169,7 +166,7 @@ Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountSt
   return listing;
 }
 
-Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const MountPath& target,
+Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const CachePath& target,
                                              ObjectKind kind) {
   if (kind == ObjectKind::file) {
     FlightTicket<FileContent> ticket = admit(ctx, mount, target, kind, file_flights_);
@@ -183,7 +180,7 @@ Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mou
   return Prefetched{pack_listing(**listing).size(), ticket.fill.has_value()};
 }
 
-Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const MountPath& target,
+Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,
                                                FlightTicket<FileContent>& ticket) {
   if (ticket.result) return *std::move(ticket.result);
   RAGFS_PAUSE_POINT("fill.before_backend_read");
@@ -199,17 +196,15 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (!content) {
     const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
-    if (absent && policy.negative_ttl_ms > 0) store_absence(target.at, *ticket.fill, policy.negative_ttl_ms);
+    if (absent && policy.negative_ttl_ms > 0) store_absence(target, *ticket.fill, policy.negative_ttl_ms);
   } else if (policy.may_fill && content->data.size() <= policy.max_bytes) {
-    store(target.at, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
+    store(target, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
           {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
-    // With `write_admission: read_before`, a later write is cached only if the file is in this set.
-    if (FilledKeys* filled = mount.filled_keys()) filled->add(tiers_.key_hash(target.at, ObjectKind::file));
   }
   return content;
 }
 
-Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountState& mount, const MountPath& target,
+Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountState& mount, const CachePath& target,
                                                     FlightTicket<SharedListing>& ticket) {
   if (ticket.result) return *std::move(ticket.result);
   RAGFS_PAUSE_POINT("fill.before_backend_list");
@@ -234,7 +229,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
 std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                                size_t max_requests) {
   std::optional<ReadStart> fill;
-  if (mount.serves(dir)) fill = begin_fill(MountPath(mount, dir).at, ctx.deadline);
+  if (mount.serves(dir)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
   const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
   if (!direct_read) return {};
   RAGFS_PAUSE_POINT("walk.before_backend_list");
@@ -245,32 +240,46 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
   for (DirectoryListing& listing : *listings) {
     normalize_listing(listing.entries);
     if (fill && mount.serves(listing.path) && !has_aliased_entry(listing.entries)) {
-      store_listing(ctx, mount, MountPath(mount, listing.path), *fill, listing.entries);
+      store_listing(ctx, mount, mount.cache_path(listing.path), *fill, listing.entries);
     }
   }
   return *std::move(listings);
 }
 
+Result<FileContent> FillCoordinator::read_prefix(const Context& ctx, MountState& mount, const CachePath& target,
+                                                 uint64_t size) {
+  const ReadStart start = begin_fill(target, ctx.deadline);
+  Result<FileContent> prefix = mount.backend().read_range(ctx, target.path, {.size = size});
+  if (!prefix) return prefix;
+  const uint64_t bytes = prefix->data.size();
+  mount.counters().add(CacheCounter::bytes_from_backend, bytes);
+  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (bytes == prefix->meta.size && !flags_of(prefix).aliased && policy.may_fill && bytes <= policy.max_bytes) {
+    store(target, ObjectKind::file, start, prefix->meta, prefix->data.view(),
+          {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
+  }
+  return prefix;
+}
+
 Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const MountState& mount,
-                                                    const MountPath& target, int64_t ttl_ms,
+                                                    const CachePath& target, int64_t ttl_ms,
                                                     const std::function<Result<Bytes>()>& read_backend) {
-  const ReadStart fill = begin_fill(target.at, ctx.deadline);
+  const ReadStart fill = begin_fill(target, ctx.deadline);
   Result<Bytes> result = read_backend();
   const bool absent = !result && result.error().code == ErrorCode::not_found;
-  if (absent && !flags_of(result).aliased && !mount.root_moved()) store_absence(target.at, fill, ttl_ms);
+  if (absent && !flags_of(result).aliased) store_absence(target, fill, ttl_ms);
   return result;
 }
 
 // Revalidation is a fill too: it takes its stamp before it reads the version.
-bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const MountPath& target, const CacheHit& entry,
+bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
                                  const std::optional<ListedVersion>& listed) {
   const EnvelopeInfo& info = entry.envelope.info;
   if (info.kind != ObjectKind::file || info.version.empty()) return false;
-  const ReadStart fill = listed ? listed->start : begin_fill(target.at, ctx.deadline);
-  if (mount.root_moved()) return false;
+  const ReadStart fill = listed ? listed->start : begin_fill(target, ctx.deadline);
   bool same = listed && listed->version_hash == hash64(info.version);
   if (!listed) {
-    target.at.waited_for_backend = true;
+    target.waited_for_backend = true;
     const FlaggedResult<std::string> version = mount.backend().version(ctx, target.path);
     same = version && !flags_of(version).aliased && *version == info.version;
   }
@@ -284,18 +293,18 @@ bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const Mo
   // A put would write the file to the cache disk again. In a shared provider, it also saves other nodes the check.
   const ProviderCapabilities& provider = tiers_.provider().capabilities();
   if (provider.by_hash && provider.outlives_process &&
-      target.at.confirmations->add(target.at, ObjectKind::file, hash64(info.version), fill) !=
+      target.confirmations->add(target, ObjectKind::file, hash64(info.version), fill) !=
           Confirmations::Added::no_space) {
     return true;
   }
-  store(target.at, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
+  store(target, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
         {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
   return true;
 }
 
 // --- Storing ---
 
-void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const MountPath& target,
+void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const CachePath& target,
                                     const ReadStart& fill, const std::vector<FileInfo>& entries) {
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
@@ -303,8 +312,8 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
   FileMeta meta;
   if (mount.backend().traits().recursive_listing && fill.stamp.epoch != 0)
     meta.version = ListingVersion(entries).text();
-  store(target.at, ObjectKind::listing, fill, meta, packed,
-        {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
+  store(target, ObjectKind::listing, fill, meta, packed, {.preferred = policy.preferred, .prefetched = ctx.is_prefetch},
+        ctx.deadline);
 }
 
 void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
@@ -314,7 +323,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
     return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   }
-  if (at.scanner != nullptr) at.scanner->report(at.path, kind, Scanner::Event::stored);
+  if (at.scanner != nullptr) at.scanner->report(at.path, kind, ScanListener::Event::stored);
   RAGFS_PAUSE_POINT("fill.before_put");
   const std::string header = encode_envelope(describe_entry(at, kind, meta, fill, clock_), payload);
   options.ttl_ms = clock_.ttl_ms();
@@ -327,9 +336,9 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
 }
 
-void FillCoordinator::restamp_listing(const Context& ctx, const MountState& mount, const MountPath& target, Stamp stamp,
+void FillCoordinator::restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
                                       const CacheHit& listing) {
-  store(target.at, ObjectKind::listing, {stamp, listing.envelope.info.filled_at_ns}, listing.meta(),
+  store(target, ObjectKind::listing, {stamp, listing.envelope.info.filled_at_ns}, listing.meta(),
         listing.envelope.payload, {.preferred = mount.policy().cache_policy(target.path, CacheOp::list, ctx).preferred},
         ctx.deadline);
 }

@@ -1,4 +1,4 @@
-#include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/cache/stats/hot_keys.h"
 
 #include <algorithm>
 #include <limits>

@@ -23,7 +23,7 @@
 namespace ragfs {
 
 struct HotKey {
-  std::string path;  // relative to the identity's root
+  std::string path;  // relative to the backend's root
   ObjectKind kind = ObjectKind::file;
   uint64_t reads = 0;  // an estimate, with decay
   friend bool operator==(const HotKey&, const HotKey&) = default;

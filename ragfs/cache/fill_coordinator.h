@@ -21,19 +21,18 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
-#include "ragfs/cache/coherence/coherence_config.h"
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/coherence/single_flight.h"
-#include "ragfs/cache/negative_cache.h"
+#include "ragfs/cache/coherence_config.h"
+#include "ragfs/cache/stats/cache_counters.h"
+#include "ragfs/cache/tiers/negative_cache.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs {
 
-class MountPath;
 class MountState;
 
 using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
@@ -62,23 +61,25 @@ class FillCoordinator {
                   CacheCounters& counters);
 
   // Errors: timeout, the backend's.
-  Result<FileContent> read_file(const Context& ctx, MountState& mount, const MountPath& target);
-  Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const MountPath& target);
+  Result<FileContent> read_file(const Context& ctx, MountState& mount, const CachePath& target);
+  Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const CachePath& target);
+  // Reads the first `size` bytes (0 = all) outside single-flight, and stores them if they are the whole file.
+  Result<FileContent> read_prefix(const Context& ctx, MountState& mount, const CachePath& target, uint64_t size);
   // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
   // Errors: as read_dir(); not_supported if the listing is aliased.
-  Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const MountPath& target,
+  Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
                                       PathView descendant);
   // Like read_file() or read_dir(), for a caller that does not need the data.
-  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const MountPath& target, ObjectKind kind);
+  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                 size_t max_requests);
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
-  Result<Bytes> read_caching_absence(const Context& ctx, const MountState& mount, const MountPath& target,
+  Result<Bytes> read_caching_absence(const Context& ctx, const MountState& mount, const CachePath& target,
                                      int64_t ttl_ms, const std::function<Result<Bytes>()>& read_backend);
   // True if the backend still has the version of `entry`, which is then confirmed or stored again.
   // `listed`, if present, saves the backend call. The entry then takes the stamp and the age of that listing.
-  bool revalidate(const Context& ctx, MountState& mount, const MountPath& target, const CacheHit& entry,
+  bool revalidate(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
                   const std::optional<ListedVersion>& listed);
 
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
@@ -87,10 +88,10 @@ class FillCoordinator {
   // Step 1 of a fill.
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
   // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
-  void store_listing(const Context& ctx, const MountState& mount, const MountPath& target, const ReadStart& fill,
+  void store_listing(const Context& ctx, const MountState& mount, const CachePath& target, const ReadStart& fill,
                      const std::vector<FileInfo>& entries);
   // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
-  void restamp_listing(const Context& ctx, const MountState& mount, const MountPath& target, Stamp stamp,
+  void restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
                        const CacheHit& listing);
 
  private:
@@ -104,13 +105,13 @@ class FillCoordinator {
   // Steps 1 and 2, up to the backend read. A follower waits here, and its ticket holds the leader's result. Otherwise
   // the ticket permits a read, as a leader or directly, or holds a timeout.
   template <typename T>
-  FlightTicket<T> admit(const Context& ctx, const MountState& mount, const MountPath& target, ObjectKind kind,
+  FlightTicket<T> admit(const Context& ctx, const MountState& mount, const CachePath& target, ObjectKind kind,
                         InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX);
   // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
-  Result<FileContent> load_file(const Context& ctx, MountState& mount, const MountPath& target,
+  Result<FileContent> load_file(const Context& ctx, MountState& mount, const CachePath& target,
                                 FlightTicket<FileContent>& ticket);
-  Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const MountPath& target,
+  Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
                                      FlightTicket<SharedListing>& ticket);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
              std::string_view payload, PutOptions options, Deadline deadline);

@@ -17,10 +17,10 @@
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/coherence/cache_writer.h"
-#include "ragfs/cache/coherence/coherence_config.h"
-#include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
+#include "ragfs/cache/coherence_config.h"
+#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/path_hints.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/read_executor.h"
@@ -38,7 +38,7 @@ class CoherenceDomain {
 
   // Invalidates every entry of the mounted backends, in all processes, by committing the root of each.
   // Errors: timeout, unavailable, cache_not_updated; the other backends are still invalidated.
-  Result<void> new_epoch(Deadline deadline = Deadline::never());
+  Result<void> flush(Deadline deadline = Deadline::never());
 
   const CoherenceConfig& config() const { return config_; }
   const DomainClock& clock() const { return clock_; }

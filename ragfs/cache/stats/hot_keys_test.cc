@@ -1,4 +1,4 @@
-#include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/cache/stats/hot_keys.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>

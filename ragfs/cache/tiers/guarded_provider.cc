@@ -1,4 +1,4 @@
-#include "ragfs/cache/guarded_provider.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
 
 #include <fmt/format.h>
 

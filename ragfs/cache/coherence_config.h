@@ -1,0 +1,40 @@
+// CoherenceConfig: the settings that all cached mounts of one namespace share.
+//
+// Thread-safety: a value type; concurrent reads are safe.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "ragfs/cache/coherence/cache_writer.h"
+#include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/cache/coherence/single_flight.h"
+#include "ragfs/cache/prefetch/prefetch_config.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
+
+namespace ragfs {
+
+struct CoherenceConfig {
+  std::string name_space = "openviking";
+  FailureMode failure_mode = FailureMode::bypass;
+  int64_t default_ttl_ms = 0;                 // lifetime of entries; 0 = unlimited
+  int64_t mutation_lock_timeout_ms = 30'000;  // for calls without a deadline
+  size_t max_direct_reads = 256;              // concurrent backend reads outside single-flight; further ones wait
+  size_t batch_width = 8;                     // concurrent backend reads of one batch
+  size_t max_negative_entries = 65'536;
+  InvalidationConfig invalidation;
+  InflightLimits inflight;
+  GuardConfig guard;
+  PrefetchConfig prefetch;
+  bool hot_keys = true;        // track the most frequently read entries
+  bool warm_on_start = false;  // prefetch the hot keys of the previous run
+
+  // Errors: config, naming the field, its value and the allowed range.
+  Result<void> validate() const;
+  // The limit for a mutation's waits before its backend call.
+  Deadline mutation_deadline(Deadline of_call) const {
+    return of_call.is_never() ? Deadline::in_ms(mutation_lock_timeout_ms) : of_call;
+  }
+};
+
+}  // namespace ragfs
