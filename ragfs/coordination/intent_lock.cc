@@ -177,7 +177,7 @@ Result<void> IntentLock::renew() {
   if (!is_lost_ && log() != nullptr && age_ms() >= kIntentRenewalMs) {
     const uint64_t old_id = intent_.entry.id;
     const int64_t usable_until_ns = intent_.sent_ns + kIntentUsableMs * kNsPerMs;
-    intent_.covering.clear();  // a new watch would miss the changes that have overlapped the mutation so far
+    intent_.covering.clear();  // a new overlap check would miss the changes so far
     const Result<void> appended = announcer_.append_intent(intent_, Deadline::never());
     append_to_lock_log();
     is_lost_ = !close(old_id) || !appended || boot_clock().monotonic_ns() >= usable_until_ns;

@@ -195,14 +195,14 @@ void LogFollower::note_log_failure(const LogSession& session, const Error& error
   publish();
 }
 
-void LogFollower::begin_watch(uint64_t intent_id, std::vector<ObjectId> covering) {
+void LogFollower::begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering) {
   const MutexLock lock(mutex_);
-  view_.begin_watch(intent_id, std::move(covering));
+  view_.begin_overlap_check(intent_id, std::move(covering));
 }
 
-bool LogFollower::end_watch(uint64_t intent_id) {
+bool LogFollower::end_overlap_check(uint64_t intent_id) {
   const MutexLock lock(mutex_);
-  return view_.end_watch(intent_id);
+  return view_.end_overlap_check(intent_id);
 }
 
 // --- Changes that are not in the log ---

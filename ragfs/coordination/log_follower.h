@@ -79,8 +79,8 @@ class LogFollower {
   Result<LogReply> exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                             Deadline deadline);
   // As the methods of LogView.
-  void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
-  bool end_watch(uint64_t intent_id);
+  void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
+  bool end_overlap_check(uint64_t intent_id);
   // Calls `visit(id, objects)`, which must not block, for each open intent in the view. Returns false instead if
   // `session` is no longer current.
   template <typename Visit>

@@ -94,7 +94,7 @@ void LogView::reset(uint64_t epoch) {
   publish_summaries();
   open_intents_.clear();
   open_counts_.clear();
-  for (Watch& watch : watches_) watch.disturbed = true;
+  for (OverlapCheck& overlap : overlap_checks_) overlap.found = true;
   ++resets_;
 }
 
@@ -114,7 +114,7 @@ void LogView::apply(const LogReply& reply) {
 }
 
 void LogView::apply_entry(const LogEntry& entry) {
-  disturb_watches(entry);
+  note_overlaps(entry);
   if (entry.kind == LogEntryKind::mark) return apply_mark(entry);
   if (entry.kind == LogEntryKind::intent) return open_intent(entry);
   if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
@@ -137,7 +137,7 @@ void LogView::apply_gap(const LogReply& reply) {
   } else if (position() == 0) {
     floor_ = 0;
   }
-  for (Watch& watch : watches_) watch.disturbed = true;
+  for (OverlapCheck& overlap : overlap_checks_) overlap.found = true;
   if (!rule_enabled(Rule::kGapLearnsIntents)) return;
   // An intent that stays open must keep its flags throughout.
   const auto previous = std::exchange(open_intents_, {});
@@ -183,30 +183,30 @@ void LogView::publish_summaries() {
   }
 }
 
-void LogView::begin_watch(uint64_t intent_id, std::vector<ObjectId> covering) {
+void LogView::begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering) {
   std::ranges::sort(covering);
-  watches_.push_back({intent_id, std::move(covering), false});
+  overlap_checks_.push_back({intent_id, std::move(covering), false});
 }
 
-bool LogView::end_watch(uint64_t intent_id) {
-  const auto watch = std::ranges::find(watches_, intent_id, &Watch::intent_id);
-  if (watch == watches_.end()) return false;
-  const bool disturbed = watch->disturbed;
-  watches_.erase(watch);
-  return !disturbed;
+bool LogView::end_overlap_check(uint64_t intent_id) {
+  const auto overlap = std::ranges::find(overlap_checks_, intent_id, &OverlapCheck::intent_id);
+  if (overlap == overlap_checks_.end()) return false;
+  const bool overlapped = overlap->found;
+  overlap_checks_.erase(overlap);
+  return !overlapped;
 }
 
-void LogView::disturb_watches(const LogEntry& entry) {
+void LogView::note_overlaps(const LogEntry& entry) {
   const bool is_mark = entry.kind == LogEntryKind::mark;
-  for (Watch& watch : watches_) {
+  for (OverlapCheck& overlap : overlap_checks_) {
     if (entry.kind == LogEntryKind::intent) {
-      if (entry.id == watch.intent_id) watch.disturbed = false;
+      if (entry.id == overlap.intent_id) overlap.found = false;
       continue;
     }
-    if (entry.kind == LogEntryKind::commit && entry.id == watch.intent_id) continue;
+    if (entry.kind == LogEntryKind::commit && entry.id == overlap.intent_id) continue;
     if (!rule_enabled(is_mark ? Rule::kWriteThroughNoMark : Rule::kWriteThroughAlone)) continue;
-    const auto is_covering = [&](ObjectId object) { return std::ranges::binary_search(watch.covering, object); };
-    watch.disturbed = watch.disturbed || std::ranges::any_of(entry.objects, is_covering);
+    const auto is_covering = [&](ObjectId object) { return std::ranges::binary_search(overlap.covering, object); };
+    overlap.found = overlap.found || std::ranges::any_of(entry.objects, is_covering);
   }
 }
 

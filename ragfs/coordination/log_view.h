@@ -69,11 +69,11 @@ class LogView {
   void expect_mark(uint64_t id, bool raises_floor) { own_marks_[id] = raises_floor; }
   void forget_mark(uint64_t id) { own_marks_.erase(id); }
 
-  // A watch tells a writer whether it may cache what it wrote. It is unrelated to inotify.
-  // end_watch() returns false if the watch was disturbed: by a gap, by a reset, or by a commit, expiry or mark that
-  // names an object in `covering`. The commit of `intent_id` does not count, nor do the entries before that intent.
-  void begin_watch(uint64_t intent_id, std::vector<ObjectId> covering);
-  bool end_watch(uint64_t intent_id);
+  // An overlap check tells a writer whether it may cache what it wrote. end_overlap_check() returns false after a gap,
+  // a reset, or a commit, expiry or mark that names an object in `covering`. The commit of `intent_id` does not count,
+  // nor do the entries before that intent.
+  void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
+  bool end_overlap_check(uint64_t intent_id);
 
  private:
   static constexpr uint64_t kNoPosition = UINT64_MAX;  // above every stamp
@@ -89,10 +89,10 @@ class LogView {
     std::atomic<uint64_t> previous{0};
   };
   static constexpr size_t kLastChanges = 4'096;
-  struct Watch {
+  struct OverlapCheck {
     uint64_t intent_id;
     std::vector<ObjectId> covering;  // sorted
-    bool disturbed;
+    bool found;
   };
 
   bool is_unchanged_since(size_t kind, Stamp stamp) const noexcept;
@@ -102,7 +102,7 @@ class LogView {
   void raise_record(ObjectId object, uint64_t position, uint64_t tag);
   void open_intent(const LogEntry& intent);
   void close_objects(std::span<const ObjectId> objects);
-  void disturb_watches(const LogEntry& entry);
+  void note_overlaps(const LogEntry& entry);
   void publish_summaries();
 
   // Read by lookups.
@@ -119,7 +119,7 @@ class LogView {
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
   std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
   std::unordered_map<uint64_t, bool> own_marks_;                      // by ID: whether it raises the floor
-  std::vector<Watch> watches_;                                        // one for each running write
+  std::vector<OverlapCheck> overlap_checks_;                                        // one for each running write
 };
 
 }  // namespace ragfs

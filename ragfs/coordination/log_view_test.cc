@@ -132,14 +132,14 @@ TEST_F(LogViewTest, OnlyOwnMarksRequireRevalidation) {
   EXPECT_EQ(check(kOtherFile, 13), valid);
 }
 
-TEST_F(LogViewTest, AWatchNoticesWhatHappensToItsObjectsAfterItsIntent) {
+TEST_F(LogViewTest, AnOverlapCheckNoticesWhatHappensToItsObjectsAfterItsIntent) {
   auto is_alone = [&, id = uint64_t{100}](const std::function<void()>& meanwhile) mutable {
-    view.begin_watch(++id, {kSubtree, kFile});
+    view.begin_overlap_check(++id, {kSubtree, kFile});
     append(commit, 1, {kFile});
     append(intent, id, {kFile});
     meanwhile();
     append(commit, id, {kFile});
-    return view.end_watch(id);
+    return view.end_overlap_check(id);
   };
   EXPECT_TRUE(is_alone([&] { append(commit, 2, {kOtherFile}); }));
   EXPECT_TRUE(is_alone([&] { append(intent, 3, {kFile}); }));

@@ -53,8 +53,8 @@ std::unexpected<Error> not_announced(const Error& cause) {
 
 }  // namespace
 
-bool Coordinator::Intent::State::end_watch() {
-  return watcher != nullptr && std::exchange(watcher, nullptr)->end_watch(entry.id);
+bool Coordinator::Intent::State::end_overlap_check() {
+  return overlap_checker != nullptr && std::exchange(overlap_checker, nullptr)->end_overlap_check(entry.id);
 }
 
 MutationAnnouncer::MutationAnnouncer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs)
@@ -109,15 +109,15 @@ Result<void> MutationAnnouncer::announce(IntentState& intent, Deadline deadline)
 }
 
 Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline deadline) {
-  intent.end_watch();
+  intent.end_overlap_check();
   // Each attempt has a new ID, because a delayed copy of an intent could reopen it after its expiry.
   intent.entry.id = follower_.next_id();
   intent.sent_ns = boot_clock().monotonic_ns();
   intent.seen_by_all = Deadline::never();
   if (intent.session->grant.log == nullptr) return {};
   if (options_.caches && !intent.covering.empty()) {
-    follower_.begin_watch(intent.entry.id, intent.covering);
-    intent.watcher = &follower_;
+    follower_.begin_overlap_check(intent.entry.id, intent.covering);
+    intent.overlap_checker = &follower_;
   }
   Result<LogReply> reply = follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline);
   if (!reply) return std::unexpected(reply.error());
@@ -181,7 +181,7 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
   if (!reply) return std::unexpected(reply.error());
   const bool is_same_epoch = &session == intent.session.get();
   const bool was_open = is_same_epoch && reply->intent_was_open;
-  const bool is_alone = intent.end_watch();
+  const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
   // Unless readers have been bypassing the objects since the intent, they must learn of the commit itself.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));

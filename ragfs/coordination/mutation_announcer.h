@@ -16,9 +16,9 @@
 namespace ragfs {
 
 struct Coordinator::Intent::State {
-  ~State() { end_watch(); }
-  // Returns whether the intent was watched, and nothing disturbed it.
-  bool end_watch();
+  ~State() { end_overlap_check(); }
+  // Returns whether the intent had an overlap check, which found nothing.
+  bool end_overlap_check();
 
   std::shared_ptr<LogSession> session;  // in which the intent was appended
   LogEntry entry;
@@ -27,7 +27,7 @@ struct Coordinator::Intent::State {
   LogReply reply;                  // to the intent, or to a later poll
   int64_t sent_ns = 0;             // of the intent, on boot_clock()
   Deadline seen_by_all;            // one read lease after the reply to the intent
-  LogFollower* watcher = nullptr;  // nullptr if nothing is written through
+  LogFollower* overlap_checker = nullptr;  // nullptr if nothing is written through
 };
 
 class MutationAnnouncer {
