@@ -88,4 +88,9 @@ class EntryLock {
   Held other_;
 };
 
+struct LockedFile {
+  Target target;
+  EntryLock::Held lock;  // declared after `target`, whose directory descriptor it uses
+};
+
 }  // namespace ragfs

@@ -1,17 +1,24 @@
 #include "ragfs/backends/local/file_metadata.h"
 
+#include <fmt/format.h>
 #include <linux/fs.h>
 #include <linux/limits.h>
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <map>
 #include <string>
+#include <thread>
 
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/temp_files.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
+
+constexpr int64_t kMaxClockTickMs = 2'000;  // the coarsest file times in use (FAT)
 
 using Xattrs = std::map<std::string, std::string>;
 
@@ -19,7 +26,7 @@ using Xattrs = std::map<std::string, std::string>;
 constexpr std::array<std::string_view, 3> kContentXattrs = {"security.capability", "security.evm", "security.ima"};
 
 // The inode flags that can be set on a file (chattr) and that its replacement must have too. They are not copied. If
-// they differ, copy_metadata() fails, and a write rewrites the file in place instead (local_replace.cc).
+// they differ, copy_metadata() fails, and a write rewrites the file in place instead (file_replacer.cc).
 constexpr uint32_t kUserInodeFlags = FS_XFLAG_IMMUTABLE | FS_XFLAG_APPEND | FS_XFLAG_SYNC | FS_XFLAG_NOATIME |
                                      FS_XFLAG_NODUMP | FS_XFLAG_NODEFRAG | FS_XFLAG_DAX;
 
@@ -105,6 +112,41 @@ int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
     result = retry_interrupted([&] { return files.fchmod(temp_fd, mode); });
   }
   return result;
+}
+
+// The kernel's clock for file times advances only every few milliseconds, so two different contents could get the same
+// version. An explicit mtime has nanosecond resolution.
+int set_mtime(PosixFiles& files, int fd) {
+  const int64_t now_ns = Clock::system().wall_ns();
+  const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
+                                    {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
+  int result = retry_interrupted([&] { return files.futimens(fd, times); });
+  if (result != -EPERM) return result;
+  // Only the owner may choose a time. Other writers must wait for the kernel's clock to tick.
+  struct stat before = {};
+  struct stat after = {};
+  result = stat_fd(files, fd, before);
+  for (const Deadline deadline = Deadline::in_ms(kMaxClockTickMs); result == 0 && !deadline.expired();) {
+    result = retry_interrupted([&] { return files.futimens(fd, nullptr); });
+    if (result == 0) result = stat_fd(files, fd, after);
+    if (result < 0 || !same_state(before, after)) break;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  return result;
+}
+
+int update_mtime(PosixFiles& files, int fd) {
+  const int result = set_mtime(files, fd);
+  return is_unsupported(result) ? 0 : result;
+}
+
+Result<void> check_directory_mode(const Context& ctx, PathView path, uint32_t mode, bool is_root) {
+  const uint32_t needed = ctx.is_confined() ? S_IRWXU : is_root ? S_IRUSR | S_IXUSR : 0;
+  if ((mode & needed) == needed) return {};
+  return fail_client_safe(
+      ErrorCode::permission_denied,
+      fmt::format("{}: RAGFS must keep its access to this directory; include {:o} (octal) in the mode", path.text(),
+                  needed));
 }
 
 }  // namespace ragfs

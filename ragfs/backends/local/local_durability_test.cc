@@ -1,6 +1,7 @@
 // Tests the syncs and in-place rewrites of localfs. tests/safety simulates power cuts on real file systems.
 #include <thread>
 
+#include "tests/support/as_file_system.h"
 #include "tests/support/local_tree.h"
 
 namespace ragfs {
@@ -124,7 +125,8 @@ TEST_F(SafetyLocalRewrites, ReadersWaitForRewrite) {
 // The reader's clock is an hour ahead, as if the writer had been stopped for that long.
 TEST_F(SafetyLocalRewrites, ReadersWaitForStalledRewrite) {
   const ManualClock later(Clock::system().wall_ns() + 3'600'000'000'000);
-  const auto reader = LocalFileSystem::open({.root_dir = root.string()}, PosixFiles::system(), later).value();
+  const auto reader =
+      as_file_system(LocalBackend::open({.root_dir = root.string()}, PosixFiles::system(), later)).value();
   files.add(Fault("ftruncate").run([&] {
     Context impatient;
     impatient.deadline = Deadline::in_ms(20);

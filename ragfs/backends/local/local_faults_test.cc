@@ -30,7 +30,7 @@ constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "p
 
 struct Operation {
   const char* name;
-  std::function<Error(LocalFileSystem&, const Context&)> run;  // ErrorCode::cancelled stands for success
+  std::function<Error(FileSystem&, const Context&)> run;  // ErrorCode::cancelled stands for success
 };
 
 template <typename T>
@@ -48,6 +48,7 @@ std::vector<Operation> operations() {
       {"ensure", [](auto& fs, auto& ctx) { return error_of(fs.ensure_parent_dirs(ctx, as_path("/d/x/y/z"), 0755)); }},
       {"read", [](auto& fs, auto& ctx) { return error_of(fs.read(ctx, as_path("/d/f"), 1, 4)); }},
       {"read_file", [](auto& fs, auto& ctx) { return error_of(fs.read_file(ctx, as_path("/d/f"))); }},
+      {"read_range", [](auto& fs, auto& ctx) { return error_of(fs.read_range(ctx, as_path("/d/f"), {1, 4})); }},
       {"write",
        [](auto& fs, auto& ctx) {
          return error_of(fs.write(ctx, as_path("/d/f"), "new content", 0, WriteFlag::create));
@@ -320,6 +321,24 @@ TEST_F(CaseA37, ReadFailsIfFileKeepsChanging) {
       Fault("pread").times(-1).run([&] { host_write(root / "f", std::string(static_cast<size_t>(++size), 'x')); }));
   EXPECT_EQ(get("/f"), "<io>");
   EXPECT_EQ(files.calls("pread"), 1 + LocalConfig().snapshot_attempts) << "retries are bounded";
+}
+
+TEST_F(CaseA37, RangeAndMetadataDescribeTheSameState) {
+  host_write(root / "f", "old content");
+  files.add(Fault("pread").run([&] { host_write(root / "f", "the longer content"); }));
+  const FileContent part = fs->read_range(ctx, P("/f"), {.offset = 4}).value();
+  EXPECT_EQ(part.data.view(), "longer content");
+  EXPECT_EQ(part.meta.size, 18U);
+  EXPECT_EQ(part.meta.version, fs->version(ctx, P("/f")).value());
+}
+
+TEST_F(CaseA37, GrowingFileIsReadableButNotAtItsOldVersion) {
+  std::string content = "log";
+  host_write(root / "f", content);
+  const std::string version = fs->version(ctx, P("/f")).value();
+  files.add(Fault("pread").times(-1).run([&] { host_write(root / "f", content += 'x'); }));
+  EXPECT_EQ(kind(fs->read_range(ctx, P("/f"), {.offset = 1, .expected_version = version})), "stale_handle");
+  EXPECT_EQ(fs->read(ctx, P("/f"), 1, 2).value().view(), "og");
 }
 
 TEST_F(CaseA37, CopyOfChangingFileIsConsistentOrFails) {

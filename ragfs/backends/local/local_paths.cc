@@ -48,6 +48,12 @@ Result<void> check_regular_file(PathView path, const struct stat& status) {
   return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
 }
 
+Result<void> stat_open_file(PosixFiles& files, PathView path, OpenFile& file) {
+  const int result = stat_fd(files, file.fd.get(), file.status);
+  if (result < 0) return fail_errno(result, path);
+  return check_regular_file(path, file.status);
+}
+
 RelativePath::RelativePath(PathView path) noexcept {
   const std::string_view text = path.is_root() ? std::string_view(".") : path.text().substr(1);
   std::memcpy(text_, text.data(), text.size());
@@ -208,6 +214,31 @@ Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags)
   return std::unexpected(lookup_error(fd, path));
 }
 
+Result<OpenFile> LocalPaths::open_file(TrackedCall& call, PathView path, int flags) const {
+  auto opened = open(call, path, flags);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+  if (auto checked = stat_open_file(*files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  return file;
+}
+
+Result<struct stat> LocalPaths::stat_path(TrackedCall& call, PathView path) const {
+  struct stat status = {};
+  // A name in the root needs no descriptor, because only the name itself can be a link.
+  if (path.depth() <= 1 && !TempNames::in_path(path) && root().check(path)) {
+    const RelativePath relative(path);
+    const int result =
+        retry_interrupted([&] { return files_->fstatat(root_fd(), relative.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
+    if (result < 0) return std::unexpected(lookup_error(result, path));
+    if (!S_ISLNK(status.st_mode)) return status;
+  }
+  auto opened = open(call, path, O_PATH);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  const int result = stat_fd(*files_, opened->fd.get(), status);
+  if (result < 0) return std::unexpected(lookup_error(result, path));
+  return status;
+}
+
 Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) const {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root has no parent");
   if (TempNames::in_path(path)) {
@@ -242,6 +273,20 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
       entry.via_symlink && entry.name == kStorageGuardName && (stat_fd(*files_, fd, dir) < 0 || is_root(dir))) {
     return fail_reserved(path);
   }
+  return entry;
+}
+
+Result<NamedEntry> LocalPaths::open_parent_of_existing(TrackedCall& call, PathView path) const {
+  auto entry = open_parent(call, path);
+  if (entry || !is_absence(entry.error().code)) return entry;
+  return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+}
+
+Result<NamedEntry> LocalPaths::find_entry(TrackedCall& call, PathView path, struct stat& status) const {
+  auto entry = open_parent_of_existing(call, path);
+  if (!entry) return entry;
+  const int found = stat_entry(*files_, *entry, status);
+  if (found < 0) return std::unexpected(lookup_error(found, path));
   return entry;
 }
 

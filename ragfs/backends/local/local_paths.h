@@ -40,6 +40,13 @@ struct OpenedPath {
   bool via_symlink = false;
 };
 
+// A regular file and its status at some time after it was opened.
+struct OpenFile {
+  OwnedFd fd;
+  struct stat status = {};
+  bool via_symlink = false;
+};
+
 // A name in an open directory.
 struct NamedEntry {
   int dir_fd = -1;    // valid while this object and the LocalPaths live
@@ -61,22 +68,31 @@ class LocalPaths {
   // Errors: plugin (missing or not a directory; the messages are upstream's), permission_denied.
   static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
+  PosixFiles& files() const { return *files_; }
   LocalRoot& root() const { return *root_; }
   int root_fd() const { return root_->fd(); }
   // The host path that the root had when it was opened. host_path() appends `path` to it.
   const std::string& root_dir() const { return root_dir_; }
   std::string host_path(PathView path) const;
 
-  // These three lookups set `call.flags.aliased` when they meet a symlink, even if they then fail.
+  // These lookups set `call.flags.aliased` when they meet a symlink, even if they then fail.
 
   // Opens `path`, following symlinks. `flags` are those of open(2), except O_CREAT.
   // Errors: not_found (also if an ancestor is a file), permission_denied, invalid_path (symlink loop), is_a_directory,
   // not_a_directory (with O_DIRECTORY).
   Result<OpenedPath> open(TrackedCall& call, PathView path, int flags) const;
+  // Errors: those of open() and of check_regular_file().
+  Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
+  // Follows symlinks. Errors: those of open().
+  Result<struct stat> stat_path(TrackedCall& call, PathView path) const;
   // Opens the parent directory of `path`. `path` itself need not exist and is not followed if it is a symlink.
   // Errors: not_found and not_a_directory for the parent; invalid_operation for the root; invalid_path for the name of
   // a temporary file.
   Result<NamedEntry> open_parent(TrackedCall& call, PathView path) const;
+  // Like open_parent(), for a path that must exist: a missing parent is reported as not_found for `path`.
+  Result<NamedEntry> open_parent_of_existing(TrackedCall& call, PathView path) const;
+  // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
+  Result<NamedEntry> find_entry(TrackedCall& call, PathView path, struct stat& status) const;
   // Like open_parent(), but follows a final symlink. Returns the entry that a write must replace.
   // Errors: also is_a_directory for the root, not_found for a dangling link, invalid_operation for a link that has the
   // name of a lock file or leads to an internal file.
@@ -133,6 +149,8 @@ int stat_fd(PosixFiles& files, int fd, struct stat& status);
 
 // Errors: is_a_directory, invalid_operation (a device, a socket).
 Result<void> check_regular_file(PathView path, const struct stat& status);
+// Refreshes `file.status`. Errors: io, and those of check_regular_file().
+Result<void> stat_open_file(PosixFiles& files, PathView path, OpenFile& file);
 
 inline std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
   return std::unexpected(error_from_errno(-negated_errno, path.text()));

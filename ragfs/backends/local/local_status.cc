@@ -40,6 +40,13 @@ FileMeta meta_of(const struct stat& status, bool via_symlink) {
           .cacheable = !via_symlink && status.st_nlink <= 1};
 }
 
+WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
+  WriteResult written{.bytes = bytes, .meta = meta_of(status, via_symlink)};
+  // After a concurrent append, the metadata does not describe the caller's data.
+  if (written.meta.size != bytes) written.meta.cacheable = false;
+  return written;
+}
+
 bool same_state(const struct stat& a, const struct stat& b) {
   return a.st_size == b.st_size && to_ns(a.st_mtim) == to_ns(b.st_mtim) && to_ns(a.st_ctim) == to_ns(b.st_ctim);
 }

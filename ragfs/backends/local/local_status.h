@@ -20,6 +20,8 @@ FileInfo info_of(std::string_view name, const struct stat& status);
 // Returns the metadata of a read or write. A file that is reached through a symlink, or has several hard links, is not
 // cacheable.
 FileMeta meta_of(const struct stat& status, bool via_symlink);
+// Returns the result of a whole-file write of `bytes` bytes.
+WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink);
 // Returns the file's version: 15 binary bytes derived from its ctime, inode number, size and mtime.
 std::string version_of(const struct stat& status);
 

@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/local/stable_read.h"
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -30,6 +31,22 @@ Result<void> check_synced(int result, PathView path) {
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
   error.client_safe = true;
   return std::unexpected(std::move(error));
+}
+
+Durability Syncer::durability_of(PathView path) const {
+  // Lock files need no sync: their holders do not survive a power cut.
+  return is_lock_file_name(path.name()) ? Durability::none : durability_;
+}
+
+Result<void> Syncer::sync_change(PathView path, int fd) {
+  return durability_of(path) == Durability::sync ? check_synced(sync_file(fd), path) : Result<void>();
+}
+
+Result<void> Syncer::sync_parent(PathView path, int dir_fd) {
+  if (durability_of(path) != Durability::sync) return {};
+  DirectorySyncs directories(*this);
+  directories.add(dir_fd);
+  return check_synced(directories.flush(), path);
 }
 
 int Syncer::sync_file(int fd) {

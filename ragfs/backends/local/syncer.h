@@ -2,7 +2,7 @@
 //
 // Concurrent writers fsync their own files in parallel, which lets the kernel merge their journal commits, and share
 // the fsync of a common directory (group commit). A large batch uses one syncfs instead of one fsync per file.
-// LocalFileSystem decides what to sync. Results are 0 or a negated errno.
+// A result of type int is 0 or a negated errno.
 //
 // Thread-safety: a Syncer may be used from any thread, and in a child of fork(). A DirectorySyncs belongs to one call.
 #pragma once
@@ -16,6 +16,7 @@
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/durability.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
@@ -23,10 +24,19 @@ namespace ragfs {
 class Syncer {
  public:
   // `files` and the root directory's descriptor must outlive the object.
-  Syncer(PosixFiles& files, int root_fd) : files_(files), root_fd_(root_fd) {}
+  Syncer(PosixFiles& files, int root_fd, Durability durability)
+      : files_(files), root_fd_(root_fd), durability_(durability) {}
   Syncer(const Syncer&) = delete;
   Syncer& operator=(const Syncer&) = delete;
 
+  Durability durability() const { return durability_; }
+  // Returns the configured durability, or Durability::none for a lock file.
+  Durability durability_of(PathView path) const;
+  // These two do nothing unless the durability of `path` is `sync`. Errors: io, full.
+  Result<void> sync_change(PathView path, int fd);
+  Result<void> sync_parent(PathView path, int dir_fd);
+
+  // The other methods sync regardless of the durability.
   // Flushes contents and metadata. fdatasync would omit the times, from which the file's version is derived.
   int sync_file(int fd);
   // Returns one result per descriptor. `fds` must be in the order in which they were opened: syncfs is called on
@@ -61,6 +71,7 @@ class Syncer {
 
   PosixFiles& files_;
   const int root_fd_;
+  const Durability durability_;
   GroupCommit group_;
   // Resets group_ in a child of fork(), where the threads that hold its mutex or run its fsyncs do not exist.
   const ForkGuard fork_guard_{[this] { abandon(&group_); }};

@@ -9,11 +9,15 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "ragfs/backends/local/dir_reader.h"
+#include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/process.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
@@ -73,13 +77,30 @@ bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns
   return now_ns - mtime_ns > stale_age_ns;
 }
 
-void StaleTempDirectories::add(PathView dir) {
+bool TempCleaner::is_stale(int dir_fd, const char* name) const {
+  struct stat status = {};
+  return TempNames::is_temp(name) && files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+         names_.is_stale(name, to_ns(status.st_mtim), Clock::system().wall_ns(), stale_age_ms_ * 1'000'000);
+}
+
+bool TempCleaner::clean(int dir_fd, const char* name) const {
+  const OwnedFd dir = open_subdirectory(files_, dir_fd, name);
+  if (!dir) return false;
+  bool removed_any = false;
+  DirReader reader(files_, dir.get());
+  while (const char* const entry = reader.next()) {
+    if (is_stale(dir.get(), entry)) removed_any = files_.unlinkat(dir.get(), entry, 0) == 0 || removed_any;
+  }
+  return removed_any;
+}
+
+void TempCleaner::mark(PathView dir) {
   ForkSafeLock lock(mutex_);
   if (dirs_.size() < kMaxDirectories) dirs_.emplace(dir.text());
   count_.store(dirs_.size());
 }
 
-bool StaleTempDirectories::take(PathView dir) {
+bool TempCleaner::unmark(PathView dir) {
   if (count_.load() == 0) return false;
   ForkSafeLock lock(mutex_);
   const auto found = dirs_.find(dir.text());

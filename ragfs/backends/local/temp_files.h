@@ -5,7 +5,7 @@
 //   .ragfs-tmp-{8 hex: boot and PID namespace}-{8 hex: PID}-{16 hex: TempNames instance and counter}
 // Names of exactly this form are hidden from listings, and users cannot read or write them.
 //
-// Thread-safety: TempNames and StaleTempDirectories may be used from any thread. A TempFile belongs to one thread.
+// Thread-safety: TempNames and TempCleaner may be used from any thread. A TempFile belongs to one thread.
 #pragma once
 
 #include <atomic>
@@ -47,16 +47,27 @@ class TempNames {
   std::atomic<uint32_t> counter_{0};
 };
 
-// The directories in which a listing found stale temporary files. The listing cannot remove them, because that would
-// change the directory's times without invalidating the cache. The next write to the directory removes them.
-class StaleTempDirectories {
+// Removes the temporary files that crashed processes have left behind. That changes the times of their directory, so
+// only mutations may do it: they invalidate the cached times. A listing marks the directory for the next write.
+class TempCleaner {
  public:
-  void add(PathView dir);
-  // Removes `dir` from the set. Returns whether it was present.
-  bool take(PathView dir);
+  // `files` and `names` must outlive the object.
+  TempCleaner(PosixFiles& files, const TempNames& names, int64_t stale_age_ms)
+      : files_(files), names_(names), stale_age_ms_(stale_age_ms) {}
+
+  // Returns whether the entry `name` is such a file.
+  bool is_stale(int dir_fd, const char* name) const;
+  // Removes those files from the subdirectory `name`, and returns whether there were any.
+  bool clean(int dir_fd, const char* name) const;
+  void mark(PathView dir);
+  // Returns whether `dir` was marked.
+  bool unmark(PathView dir);
 
  private:
-  static constexpr size_t kMaxDirectories = 1024;  // further directories are dropped until a later listing
+  static constexpr size_t kMaxDirectories = 1024;  // further marks are dropped until a later listing
+  PosixFiles& files_;
+  const TempNames& names_;
+  const int64_t stale_age_ms_;
   std::atomic<size_t> count_{0};
   Mutex mutex_;
   std::set<std::string, std::less<>> dirs_ RAGFS_GUARDED_BY(mutex_);

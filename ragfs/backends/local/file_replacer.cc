@@ -1,11 +1,5 @@
-// Whole-file writes of localfs. Each takes two steps, alone or in a batch:
-// 1. stage() writes the data to a temporary file in the target's directory.
-// 2. commit() syncs that file (Durability::atomic and sync), renames it over the target with publish(), and syncs the
-//    directory (Durability::sync only). A batch syncs its files together, and then its directories.
-//
-// A rename cannot replace a file that has hard links or whose metadata cannot be copied; see also allows_rewrite().
-// make_temp() then returns null, and stage() rewrites the target in place. Such a write is complete after step 1, and
-// its Staged::temp is null. If only the rename fails, publish() does the rewrite.
+#include "ragfs/backends/local/file_replacer.h"
+
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -13,7 +7,6 @@
 #include <iterator>
 
 #include "ragfs/backends/local/file_metadata.h"
-#include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
@@ -27,7 +20,6 @@ namespace {
 
 constexpr size_t kMaxStagedFiles = 64;   // each holds two descriptors
 constexpr int kMaxPublishAttempts = 64;  // another process may keep creating and removing the target
-constexpr uint64_t kWritePartBytes = 4 << 20;
 
 // Returns whether a failure to create, prepare or rename a temporary file leaves a rewrite in place possible.
 bool allows_rewrite(int negated_errno) {
@@ -45,41 +37,13 @@ bool allows_rewrite(int negated_errno) {
   }
 }
 
-// Writes the bytes [begin, end) of `data` to the same offsets of `fd`.
-Result<void> write_range(PosixFiles& files, PathView path, int fd, const DataSource& data, uint64_t begin,
-                         uint64_t end) {
-  for (uint64_t offset = begin; offset < end; offset += kWritePartBytes) {
-    const Result<Bytes> part = data.read(offset, std::min(kWritePartBytes, end - offset));
-    if (!part) return std::unexpected(part.error());
-    const int error = pwrite_fully(files, fd, part->view(), static_cast<off_t>(offset)).error;
-    if (error != 0) return fail_errno(error, path);
-  }
-  return {};
-}
-
-// Extends the file first, so that a full disk usually leaves the old contents intact.
-Result<void> overwrite(PosixFiles& files, PathView path, int fd, off_t old_size, const DataSource& data) {
-  const uint64_t overlap = std::min(static_cast<uint64_t>(old_size), data.size);
-  if (Result<void> extended = write_range(files, path, fd, data, overlap, data.size); !extended) {
-    (void)files.ftruncate(fd, old_size);
-    return extended;
-  }
-  Result<void> written = write_range(files, path, fd, data, 0, overlap);
-  if (!written || static_cast<off_t>(data.size) >= old_size) return written;
-  const int result = retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size)); });
-  return result < 0 ? fail_errno(result, path) : Result<void>();
-}
-
-WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
-  WriteResult written{.bytes = bytes, .meta = meta_of(status, via_symlink)};
-  // After a concurrent append, the metadata does not describe the caller's data.
-  if (written.meta.size != bytes) written.meta.cacheable = false;
-  return written;
+std::unexpected<Error> fail_copy_deadline(PathView path) {
+  return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during a copy", path.text()));
 }
 
 }  // namespace
 
-Result<void> LocalFileSystem::check_writable(PathView path, const Target& target) const {
+Result<void> FileReplacer::check_writable(PathView path, const Target& target) const {
   if (auto regular = check_regular_file(path, target.status); !regular) return regular;
   if (::geteuid() == 0) return {};
   // A rename needs only write permission on the directory, but a read-only file must not be replaced.
@@ -89,7 +53,7 @@ Result<void> LocalFileSystem::check_writable(PathView path, const Target& target
   return {};
 }
 
-Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, const Target& target) const {
+Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const Target& target) const {
   if (target.exists) {
     if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
     // A rename would separate the file from its hard links. A lock file must not change any other file.
@@ -109,37 +73,8 @@ Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, cons
   return fail_errno(result, path);
 }
 
-Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathView path, const Target& target,
-                                                      const DataSource& data) {
-  OpenFile file{.fd = open_entry(files_, target.entry, O_WRONLY), .via_symlink = target.entry.via_symlink};
-  const int fd = file.fd.get();
-  if (fd < 0) return fail_errno(fd, path);
-  {
-    // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
-    const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
-    if (!lock) return std::unexpected(lock.error());
-    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
-    if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
-    // Clear the set-ID bits, and report the path as aliased if the file has hard links.
-    if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
-    const Result<void> written = overwrite(files_, path, fd, file.status.st_size, data);
-    // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
-    // change it. Set the mtime also after a failure, which may have changed part of the file.
-    int result = update_mtime(fd);
-    if (!written) return std::unexpected(written.error());
-    if (result == 0) result = stat_fd(files_, fd, file.status);
-    if (result < 0) return fail_errno(result, path);
-  }
-  // Sync under Durability::atomic too, so that a power cut can tear the file only during this call.
-  if (durability_of(path) != Durability::none) {
-    if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
-  }
-  if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
-  return result_of_write(data.size, file.status, file.via_symlink);
-}
-
-Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathView path, Target target,
-                                                       const DataSource& data, bool compared) {
+Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView path, Target target,
+                                                 const DataSource& data, bool compared) {
   auto temp = make_temp(path, target);
   if (!temp) return std::unexpected(std::move(temp.error()));
   Staged staged{
@@ -147,26 +82,26 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathVi
   if (staged.temp == nullptr) {
     const auto lock = compared ? nullptr : EntryLock::acquire(files_, call.ctx, path, staged.target.entry);
     if (!lock) return std::unexpected(lock.error());
-    auto written = rewrite_in_place(call, path, staged.target, data);
+    auto written = in_place_.rewrite(call, path, staged.target, data);
     if (!written) return std::unexpected(std::move(written.error()));
     staged.result = std::move(*written);
     return staged;
   }
-  for (uint64_t offset = 0; offset < data.size; offset += kWritePartBytes) {
+  for (uint64_t offset = 0; offset < data.size; offset += kLocalWritePartBytes) {
     if (offset > 0 && call.ctx.should_stop()) return fail_at(ErrorCode::timeout, path);
-    const Result<Bytes> part = data.read(offset, std::min(kWritePartBytes, data.size - offset));
+    const Result<Bytes> part = data.read(offset, std::min(kLocalWritePartBytes, data.size - offset));
     if (!part) return std::unexpected(part.error());
     const int error = write_fully(files_, staged.temp->fd(), part->view()).error;
     if (error != 0) return fail_errno(error, path);
   }
   // The mtime that the kernel sets is too coarse to give every write a different version.
-  if (const int result = update_mtime(staged.temp->fd()); result < 0) return fail_errno(result, path);
+  if (const int result = update_mtime(files_, staged.temp->fd()); result < 0) return fail_errno(result, path);
   staged.result.bytes = data.size;
   return staged;
 }
 
-Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, PathView path, const DataSource& data,
-                                                             WriteFlag flag) {
+Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathView path, const DataSource& data,
+                                                       WriteFlag flag) {
   if (flag == WriteFlag::create_new) {
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
     auto entry = paths_.open_parent(call, path);
@@ -193,7 +128,60 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, 
   return stage(call, path, std::move(*target), data);
 }
 
-int LocalFileSystem::clear_lock_name(const NamedEntry& entry) const {
+// First step of a copy: creates the parents of `to` and copies `from` to a temporary file, which
+// commit() renames. Starts again if the source changes meanwhile. Staged::temp is null if nothing is left to rename:
+// `from` equals `to`, or the target was rewritten in place.
+Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathView from, PathView to,
+                                                      DirectorySyncs& directories) {
+  auto source = paths_.open_file(call, from, O_RDONLY);
+  if (!source) return std::unexpected(std::move(source.error()));
+  Staged staged{.path = to, .target = {}, .temp = nullptr, .result = {}};
+  if (from == to) {
+    staged.result = {static_cast<uint64_t>(source->status.st_size), meta_of(source->status, source->via_symlink)};
+    return staged;
+  }
+  if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
+  if (auto parents = editor_.make_parents(call, to, kDefaultDirMode, directories); !parents) {
+    return std::unexpected(std::move(parents.error()));
+  }
+  auto target = paths_.find_target(call, to);
+  if (!target) return std::unexpected(std::move(target.error()));
+  staged.target = std::move(*target);
+  for (int attempt = 0; attempt < reader_.snapshot_attempts(); ++attempt) {
+    if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
+    auto temp = make_temp(to, staged.target);
+    if (!temp) return std::unexpected(std::move(temp.error()));
+    if (*temp == nullptr) {
+      // The target must be overwritten in place instead of through a temporary file. That cannot be undone if the
+      // source changes during the copy, so read the whole source first.
+      const auto content = reader_.read_snapshot(call, from, {});
+      if (!content) return std::unexpected(content.error());
+      return stage(call, to, std::move(staged.target), source_of(content->data.view()));
+    }
+    // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
+    // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()
+    // also refreshes `source->status`, which provides the size to copy and the state that has_changed() compares with.
+    const auto lock = attempt == 0 ? nullptr : reader_.block_rewrites(call.ctx, from, *source);
+    if (!lock) return std::unexpected(lock.error());
+    staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
+    const int copied = copy_bytes(files_, source->fd.get(), (*temp)->fd(), staged.result.bytes);
+    if (copied < 0 && copied != -ENODATA) return fail_errno(copied, to);
+    RAGFS_PAUSE_POINT("localfs.copied");
+    const Result<bool> changed = reader_.has_changed(from, *source);
+    if (!changed) return std::unexpected(changed.error());
+    if (copied < 0 || *changed) continue;  // the source shrank (ENODATA) or changed during the copy
+    // The mtime that the kernel sets is too coarse to give every copy a different version.
+    if (const int mtime_result = update_mtime(files_, (*temp)->fd()); mtime_result < 0)
+      return fail_errno(mtime_result, to);
+    staged.temp = std::move(*temp);
+    return staged;
+  }
+  return fail(ErrorCode::io,
+              fmt::format("{}: the file changed during each of {} copies; retry when no other program is writing to it",
+                          from.text(), reader_.snapshot_attempts()));
+}
+
+int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
   // Without this lock, a second process could remove the lock file that the first one has created since.
   WriteOnlyLock lock(files_, entry.dir_fd, hash64(entry.name));
   struct stat status = {};
@@ -209,7 +197,7 @@ int LocalFileSystem::clear_lock_name(const NamedEntry& entry) const {
   return result < 0 ? result : -ENOENT;
 }
 
-Result<bool> LocalFileSystem::rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock) {
+Result<bool> FileReplacer::rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock) {
   const NamedEntry& entry = staged.target.entry;
   const char* const name = entry.name.c_str();
   TempFile& temp = *staged.temp;
@@ -233,7 +221,7 @@ Result<bool> LocalFileSystem::rename_into_place(const Context& ctx, Staged& stag
     if (is_unsupported(result)) result = temp.rename_to(name, /*exclusive=*/true);
   }
   if (result < 0) return fail_errno(result, staged.path);
-  if (!temp.was_renamed() && durability_of(staged.path) != Durability::none) {  // it may have been copied
+  if (!temp.was_renamed() && syncer_.durability_of(staged.path) != Durability::none) {  // it may have been copied
     if (auto synced = check_synced(syncer_.sync_file(temp.fd()), staged.path); !synced) {
       return std::unexpected(std::move(synced.error()));
     }
@@ -241,7 +229,7 @@ Result<bool> LocalFileSystem::rename_into_place(const Context& ctx, Staged& stag
   return true;
 }
 
-Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories) {
+Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories) {
   if (staged.temp == nullptr) return std::move(staged.result);
   const PathView path = staged.path;
   const NamedEntry& entry = staged.target.entry;
@@ -260,31 +248,31 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   const Result<bool> renamed = rename_into_place(call.ctx, staged, lock);
   if (!renamed) return std::unexpected(renamed.error());
   if (!*renamed) {
-    const auto read = [&](uint64_t offset, uint64_t size) { return read_range(path, temp.fd(), offset, size); };
+    const auto read = [&](uint64_t offset, uint64_t size) { return read_at(files_, path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
-    return rewrite_in_place(call, path, staged.target, {staged.result.bytes, read});
+    return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
   }
   lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.
-  if (stale_temp_dirs_.take(path.parent())) remove_stale_temps(entry.dir_fd, ".");
+  if (temp_cleaner_.unmark(path.parent())) temp_cleaner_.clean(entry.dir_fd, ".");
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
   int result = stat_fd(files_, temp.fd(), status);
   const int closed = temp.close();
   if (result == 0) result = closed;
   if (result < 0) return fail_errno(result, path);
-  if (durability_of(path) == Durability::sync) directories.add(entry.dir_fd);
+  if (syncer_.durability_of(path) == Durability::sync) directories.add(entry.dir_fd);
   return result_of_write(staged.result.bytes, status, entry.via_symlink);
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::commit(TrackedCall& call, std::span<Result<Staged>> batch,
-                                                         DirectorySyncs& directories) {
+std::vector<Result<WriteResult>> FileReplacer::commit(TrackedCall& call, std::span<Result<Staged>> batch,
+                                                      DirectorySyncs& directories) {
   // The contents must reach the disk before the name does. Otherwise a power cut can leave an empty file.
   std::vector<Result<Staged>*> unsynced;
   std::vector<int> fds;
   for (Result<Staged>& staged : batch) {
-    if (!staged || staged->temp == nullptr || durability_of(staged->path) == Durability::none) continue;
+    if (!staged || staged->temp == nullptr || syncer_.durability_of(staged->path) == Durability::none) continue;
     unsynced.push_back(&staged);
     fds.push_back(staged->temp->fd());
   }
@@ -304,15 +292,14 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit(TrackedCall& call, std:
   return results;
 }
 
-Result<WriteResult> LocalFileSystem::commit_one(TrackedCall& call, Result<Staged> staged) {
+Result<WriteResult> FileReplacer::commit_one(TrackedCall& call, Result<Staged> staged) {
   DirectorySyncs directories(syncer_);
   return std::move(commit(call, {&staged, 1}, directories).front());
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call, size_t count,
-                                                              const StageItem& stage_item) {
-  // Batches only serve to combine syncs.
-  const size_t max_batch = config_.durability == Durability::none ? 1 : kMaxStagedFiles;
+std::vector<Result<WriteResult>> FileReplacer::commit_many(TrackedCall& call, size_t count, size_t max_batch,
+                                                           const StageItem& stage_item) {
+  if (syncer_.durability() == Durability::none) max_batch = 1;  // batches only serve to combine syncs
   bool any_alias = call.flags.aliased;
   std::vector<Result<WriteResult>> results;
   while (results.size() < count) {
@@ -333,38 +320,70 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call,
   return results;
 }
 
-Result<WriteResult> LocalFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                                WriteFlag flag) {
-  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
-  return track_flags(ctx, [&](TrackedCall& call) { return commit_one(call, stage_write(call, path, source, flag)); });
+Result<WriteResult> FileReplacer::write_from(TrackedCall& call, PathView path, const DataSource& source,
+                                             WriteFlag flag) {
+  return commit_one(call, stage_write(call, path, source, flag));
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
-    if (auto distinct = check_distinct(items); !distinct) {
-      return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
-    }
-    return commit_many(call, items.size(), [&](size_t i, DirectorySyncs& /*directories*/) {
-      return stage_write(call, items[i].path, source_of(items[i].data), WriteFlag::create);
-    });
+std::vector<Result<WriteResult>> FileReplacer::write_many(TrackedCall& call, std::span<const WriteItem> items) {
+  return commit_many(call, items.size(), kMaxStagedFiles, [&](size_t i, DirectorySyncs& /*directories*/) {
+    return stage_write(call, items[i].path, source_of(items[i].data), WriteFlag::create);
   });
 }
 
-Result<WriteResult> LocalFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
-    DirectorySyncs directories(syncer_);
-    Result<Staged> staged = stage_copy(call, from, to, directories);
-    return std::move(commit(call, {&staged, 1}, directories).front());
+std::vector<Result<WriteResult>> FileReplacer::copy_many(TrackedCall& call, std::span<const CopyItem> items) {
+  const size_t max_batch = items.size() > 1 && are_independent(items) ? kMaxStagedFiles : 1;
+  return commit_many(call, items.size(), max_batch, [&](size_t i, DirectorySyncs& directories) {
+    return stage_copy(call, items[i].from, items[i].to, directories);
   });
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
-    if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
-    return commit_many(call, items.size(), [&](size_t i, DirectorySyncs& directories) {
-      return stage_copy(call, items[i].from, items[i].to, directories);
-    });
-  });
+Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& call, PathView path,
+                                                                 std::string_view expected) const {
+  auto target = paths_.find_target(call, path);
+  if (!target && !is_absence(target.error().code)) return std::unexpected(std::move(target.error()));
+  if (!target || !target->exists) return std::nullopt;
+  if (auto allowed = check_writable(path, *target); !allowed) return std::unexpected(std::move(allowed.error()));
+  auto lock = EntryLock::try_acquire_contents(files_, call.ctx, path, target->entry);
+  if (!lock) return std::unexpected(std::move(lock.error()));
+  if (*lock == nullptr || static_cast<uint64_t>((*lock)->status().st_size) != expected.size()) return std::nullopt;
+  auto content = read_at(files_, path, (*lock)->fd(), 0, expected.size());
+  if (!content) return std::unexpected(std::move(content.error()));
+  if (content->view() != expected) return std::nullopt;
+  target->status = (*lock)->status();
+  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
+}
+
+FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
+                                                   std::optional<std::string_view> replacement) {
+  auto compared = lock_and_compare(call, path, expected);
+  if (!compared) return std::unexpected(std::move(compared.error()));
+  std::optional<LockedFile>& found = *compared;
+  if (!found) return false;
+  const NamedEntry& entry = found->target.entry;
+  if (!replacement) {
+    const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
+    if (result == -ENOENT) return false;
+    if (result < 0) return fail_errno(result, path);
+    if (auto synced = syncer_.sync_parent(path, entry.dir_fd); !synced)
+      return std::unexpected(std::move(synced.error()));
+    return true;
+  }
+  if (is_lock_file_name(path.name()) && replacement->size() == expected.size() && found->target.status.st_nlink == 1) {
+    // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
+    const WriteProgress progress = pwrite_fully(files_, found->lock->fd(), *replacement, 0);
+    if (progress.error != 0) return fail_errno(progress.error, path);
+    return true;
+  }
+  RAGFS_PAUSE_POINT("localfs.compared");
+  // `found` keeps the directory open, because the lock uses it.
+  Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
+                .exists = true,
+                .status = found->target.status};
+  auto written = commit_one(call, stage(call, path, std::move(target), source_of(*replacement), /*compared=*/true));
+  if (!written && written.error().code == ErrorCode::not_found) return false;  // its directory was removed
+  if (!written) return std::unexpected(std::move(written.error()));
+  return true;
 }
 
 }  // namespace ragfs

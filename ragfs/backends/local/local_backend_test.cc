@@ -1,5 +1,5 @@
 // Tests behaviour specific to localfs: modes, owners, times, identity, file locks, temporary files, system call counts.
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -15,53 +15,53 @@ namespace {
 
 namespace host = std::filesystem;
 
-class LocalFileSystemTest : public LocalTestTree {};
+class LocalBackendTest : public LocalTestTree {};
 class LocalTemps : public LocalTestTree {};
 class LocalCosts : public LocalTestTree {};
 class CaseA16 : public LocalTestTree {};
 class CaseD35 : public LocalTestTree {};
 
-TEST_F(LocalFileSystemTest, ValidatesConfig) {
-  EXPECT_EQ(LocalFileSystem::open({}).error().code, ErrorCode::config);
-  EXPECT_EQ(LocalFileSystem::open({}).error().message, "local_dir is required in configuration");
+TEST_F(LocalBackendTest, ValidatesConfig) {
+  EXPECT_EQ(LocalBackend::open({}).error().code, ErrorCode::config);
+  EXPECT_EQ(LocalBackend::open({}).error().message, "local_dir is required in configuration");
   LocalConfig config;
   config.root_dir = root;
   config.stale_temp_age_ms = 1;
-  EXPECT_EQ(kind(LocalFileSystem::open(config)), "config");
+  EXPECT_EQ(kind(LocalBackend::open(config)), "config");
   config = {};
   config.root_dir = root;
   config.snapshot_attempts = 0;
-  EXPECT_EQ(kind(LocalFileSystem::open(config)), "config");
+  EXPECT_EQ(kind(LocalBackend::open(config)), "config");
   config = {};
   config.root_dir = (base / "nowhere").string();
-  EXPECT_EQ(LocalFileSystem::open(config).error().text(), "plugin error: base path does not exist: " + config.root_dir);
+  EXPECT_EQ(LocalBackend::open(config).error().text(), "plugin error: base path does not exist: " + config.root_dir);
   host_write(base / "file", "x");
   config.root_dir = (base / "file").string();
-  EXPECT_EQ(LocalFileSystem::open(config).error().text(),
+  EXPECT_EQ(LocalBackend::open(config).error().text(),
             "plugin error: base path is not a directory: " + config.root_dir);
 }
 
-TEST_F(LocalFileSystemTest, IdentityFollowsDirectoryNotPath) {
+TEST_F(LocalBackendTest, IdentityFollowsDirectoryNotPath) {
   const std::string identity = fs->traits().identity;
   EXPECT_TRUE(identity.starts_with("local:")) << identity;
   host::create_symlink(root, base / "alias");
   LocalConfig config;
   config.root_dir = (base / "alias").string();
-  const auto other = LocalFileSystem::open(config).value();
+  const auto other = LocalBackend::open(config).value();
   EXPECT_EQ(other->traits().identity, identity);
   EXPECT_EQ(other->root_dir(), root.string());
   host::rename(root, base / "moved");
   config.root_dir = (base / "moved").string();
-  EXPECT_EQ(LocalFileSystem::open(config).value()->traits().identity, identity) << "a moved directory is the same data";
+  EXPECT_EQ(LocalBackend::open(config).value()->traits().identity, identity) << "a moved directory is the same data";
   // A new directory has the same name, and possibly the same inode number, but holds different data.
   fs.reset();
   host::remove_all(base / "moved");
   host::create_directory(root);
   config.root_dir = root.string();
-  EXPECT_NE(LocalFileSystem::open(config).value()->traits().identity, identity);
+  EXPECT_NE(LocalBackend::open(config).value()->traits().identity, identity);
 }
 
-TEST_F(LocalFileSystemTest, MissingParentErrorsContainHostPath) {
+TEST_F(LocalBackendTest, MissingParentErrorsContainHostPath) {
   EXPECT_EQ(fs->mkdir(ctx, P("/no/parent"), 0755).error().text(), "not found: " + (root / "no").string());
   EXPECT_EQ(fs->create(ctx, P("/no/f")).error().text(), "not found: " + (root / "no").string());
   EXPECT_EQ(fs->write(ctx, P("/no/f"), "x", 0, WriteFlag::create).error().text(),
@@ -69,7 +69,7 @@ TEST_F(LocalFileSystemTest, MissingParentErrorsContainHostPath) {
   EXPECT_EQ(fs->read(ctx, P("/no/f"), 0, 0).error().text(), "not found: /no/f");
 }
 
-TEST_F(LocalFileSystemTest, OverwriteKeepsModeAndOwner) {
+TEST_F(LocalBackendTest, OverwriteKeepsModeAndOwner) {
   host_write(root / "f", "old");
   ASSERT_EQ(::chmod((root / "f").c_str(), 0640), 0);
   const bool is_root = ::geteuid() == 0;
@@ -106,7 +106,7 @@ int run_unprivileged(Body body) {
   return WEXITSTATUS(status);
 }
 
-TEST_F(LocalFileSystemTest, EnforcesHostPermissions) {
+TEST_F(LocalBackendTest, EnforcesHostPermissions) {
   if (::geteuid() != 0) GTEST_SKIP() << "needs root to become another user";
   ASSERT_EQ(::chmod(base.c_str(), 0755), 0);
   ASSERT_EQ(::chmod(root.c_str(), 0777), 0);
@@ -135,7 +135,7 @@ TEST_F(LocalFileSystemTest, EnforcesHostPermissions) {
   EXPECT_EQ(host_read(root / "read-only"), "kept");
 }
 
-TEST_F(LocalFileSystemTest, SupportsTimesBefore1970) {
+TEST_F(LocalBackendTest, SupportsTimesBefore1970) {
   host_write(root / "f", "old");
   const struct timespec times[2] = {{.tv_sec = -1'000'000, .tv_nsec = 250'000'000},
                                     {.tv_sec = -1'000'000, .tv_nsec = 250'000'000}};
@@ -146,7 +146,7 @@ TEST_F(LocalFileSystemTest, SupportsTimesBefore1970) {
   EXPECT_EQ(fs->read_dir(ctx, P("/"))->at(0).mtime_ns, kExpected);
 }
 
-TEST_F(LocalFileSystemTest, ReadFileKeepsAccessTime) {
+TEST_F(LocalBackendTest, ReadFileKeepsAccessTime) {
   host_write(root / "f", "old");
   const struct timespec times[2] = {{.tv_sec = 1'000'000, .tv_nsec = 0}, {.tv_sec = 1'000'000, .tv_nsec = 0}};
   ASSERT_EQ(::utimensat(AT_FDCWD, (root / "f").c_str(), times, 0), 0);
@@ -155,7 +155,7 @@ TEST_F(LocalFileSystemTest, ReadFileKeepsAccessTime) {
 }
 
 // Many writes fit into one clock tick. Each must get a new version, even if inode numbers are reused.
-TEST_F(LocalFileSystemTest, VersionsDifferWithinOneClockTick) {
+TEST_F(LocalBackendTest, VersionsDifferWithinOneClockTick) {
   std::set<std::string> seen;
   ASSERT_EQ(put("/f", "0000"), "ok");
   for (int i = 0; i < 300; ++i) {
@@ -172,7 +172,7 @@ TEST_F(LocalFileSystemTest, VersionsDifferWithinOneClockTick) {
   }
 }
 
-TEST_F(LocalFileSystemTest, HandlesDirectoryWith100000Entries) {
+TEST_F(LocalBackendTest, HandlesDirectoryWith100000Entries) {
   host::create_directory(root / "d");
   const int dir_fd = ::open((root / "d").c_str(), O_RDONLY | O_DIRECTORY);
   ASSERT_GE(dir_fd, 0);

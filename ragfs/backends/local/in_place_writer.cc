@@ -1,0 +1,208 @@
+#include "ragfs/backends/local/in_place_writer.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <limits>
+
+#include "ragfs/backends/local/file_metadata.h"
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/rewrite_lock.h"
+#include "ragfs/backends/local/temp_files.h"
+#include "ragfs/fs/lock_expiry.h"
+
+namespace ragfs {
+namespace {
+
+constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::max());
+
+// Writes the bytes [begin, end) of `data` to the same offsets of `fd`.
+Result<void> write_range(PosixFiles& files, PathView path, int fd, const DataSource& data, uint64_t begin,
+                         uint64_t end) {
+  for (uint64_t offset = begin; offset < end; offset += kLocalWritePartBytes) {
+    const Result<Bytes> part = data.read(offset, std::min(kLocalWritePartBytes, end - offset));
+    if (!part) return std::unexpected(part.error());
+    const int error = pwrite_fully(files, fd, part->view(), static_cast<off_t>(offset)).error;
+    if (error != 0) return fail_errno(error, path);
+  }
+  return {};
+}
+
+// Extends the file first, so that a full disk usually leaves the old contents intact.
+Result<void> overwrite(PosixFiles& files, PathView path, int fd, off_t old_size, const DataSource& data) {
+  const uint64_t overlap = std::min(static_cast<uint64_t>(old_size), data.size);
+  if (Result<void> extended = write_range(files, path, fd, data, overlap, data.size); !extended) {
+    (void)files.ftruncate(fd, old_size);
+    return extended;
+  }
+  Result<void> written = write_range(files, path, fd, data, 0, overlap);
+  if (!written || static_cast<off_t>(data.size) >= old_size) return written;
+  const int result = retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size)); });
+  return result < 0 ? fail_errno(result, path) : Result<void>();
+}
+
+}  // namespace
+
+Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path) const {
+  auto target = paths_.find_target(call, path);
+  if (!target) {
+    if (is_absence(target.error().code) || TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
+    // Without /proc, the entry behind a link is unknown. If the link leaves the root, opening it fails too.
+    if (target.error().sys_errno == EXDEV) return LockedFile();
+    return std::unexpected(std::move(target.error()));
+  }
+  auto lock = EntryLock::acquire(files_, call.ctx, path, target->entry);
+  if (!lock) return std::unexpected(std::move(lock.error()));
+  if (!(*lock)->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
+  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
+}
+
+Result<void> InPlaceWriter::begin_change(TrackedCall& call, PathView path, const OpenFile& file) const {
+  if (file.status.st_nlink > 1) call.flags.aliased = true;  // another name may have been cached before it was linked
+  const mode_t mode = mode_after_write(file.status.st_mode);
+  if (mode == (file.status.st_mode & kPermissionBits)) return {};
+  const int result = retry_interrupted([&] { return files_.fchmod(file.fd.get(), mode); });
+  // EPERM means an unprivileged writer, for which the kernel clears the bits.
+  if (result < 0 && result != -EPERM) return fail_errno(result, path);
+  return {};
+}
+
+Result<FileMeta> InPlaceWriter::finish_change(PathView path, const OpenFile& file) const {
+  struct stat after = {};
+  int result = stat_fd(files_, file.fd.get(), after);
+  if (result == 0 && same_state(file.status, after)) {
+    result = update_mtime(files_, file.fd.get());
+    if (result == 0) result = stat_fd(files_, file.fd.get(), after);
+  }
+  if (result < 0) return fail_errno(result, path);
+  return meta_of(after, file.via_symlink);
+}
+
+Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
+                                         WriteFlag flag) {
+  const bool append = flag == WriteFlag::append;
+  auto locked = lock_existing(call, path);
+  if (!locked) return std::unexpected(std::move(locked.error()));
+  auto file = paths_.open_file(call, path, append ? O_WRONLY | O_APPEND : O_WRONLY);
+  if (!file) return std::unexpected(std::move(file.error()));
+  if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{}: offset {} is out of range", path.text(), offset));
+  }
+  if (auto prepared = begin_change(call, path, *file); !prepared) return std::unexpected(std::move(prepared.error()));
+  const int fd = file->fd.get();
+  const WriteProgress progress =
+      append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
+  if (progress.error != 0) {
+    // Roll back a partial append, so that a retry does not follow half a record. Skip this after a concurrent append.
+    struct stat current = {};
+    if (append && progress.written > 0 && files_.fstat(fd, &current) == 0 &&
+        current.st_size == file->status.st_size + static_cast<off_t>(progress.written)) {
+      (void)files_.ftruncate(fd, file->status.st_size);
+    }
+    return fail_errno(progress.error, path);
+  }
+  auto meta = finish_change(path, *file);
+  if (!meta) return std::unexpected(std::move(meta.error()));
+  locked->lock.reset();
+  if (auto synced = syncer_.sync_change(path, fd); !synced) return std::unexpected(std::move(synced.error()));
+  if (const int closed = file->fd.close(); closed < 0) return fail_errno(closed, path);
+  return WriteResult{.bytes = data.size(), .meta = std::move(*meta)};
+}
+
+Result<WriteResult> InPlaceWriter::rewrite(TrackedCall& call, PathView path, const Target& target,
+                                           const DataSource& data) {
+  OpenFile file{.fd = open_entry(files_, target.entry, O_WRONLY), .via_symlink = target.entry.via_symlink};
+  const int fd = file.fd.get();
+  if (fd < 0) return fail_errno(fd, path);
+  {
+    // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
+    const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
+    if (!lock) return std::unexpected(lock.error());
+    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+    if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+    // Clear the set-ID bits, and report the path as aliased if the file has hard links.
+    if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
+    const Result<void> written = overwrite(files_, path, fd, file.status.st_size, data);
+    // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
+    // change it. Set the mtime also after a failure, which may have changed part of the file.
+    int result = update_mtime(files_, fd);
+    if (!written) return std::unexpected(written.error());
+    if (result == 0) result = stat_fd(files_, fd, file.status);
+    if (result < 0) return fail_errno(result, path);
+  }
+  // Sync under Durability::atomic too, so that a power cut can tear the file only during this call.
+  if (syncer_.durability_of(path) != Durability::none) {
+    if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
+  }
+  if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
+  return result_of_write(data.size, file.status, file.via_symlink);
+}
+
+FlaggedResult<void> InPlaceWriter::truncate(TrackedCall& call, PathView path, uint64_t size) {
+  auto locked = lock_existing(call, path);
+  if (!locked) return std::unexpected(std::move(locked.error()));
+  auto file = paths_.open_file(call, path, O_WRONLY);
+  if (!file) return std::unexpected(std::move(file.error()));
+  if (size > kMaxOffset) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
+  }
+  if (auto prepared = begin_change(call, path, *file); !prepared) return prepared;
+  const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
+  if (result < 0) return fail_errno(result, path);
+  auto meta = finish_change(path, *file);
+  if (!meta) return std::unexpected(std::move(meta.error()));
+  locked->lock.reset();
+  return syncer_.sync_change(path, file->fd.get());
+}
+
+FlaggedResult<void> InPlaceWriter::touch(TrackedCall& call, PathView path) {
+  auto file = paths_.open_file(call, path, O_WRONLY);
+  if (!file) return std::unexpected(std::move(file.error()));
+  if (file->status.st_nlink > 1) call.flags.aliased = true;
+  const int result = set_mtime(files_, file->fd.get());
+  if (result < 0) return fail_errno(result, path);
+  return syncer_.sync_change(path, file->fd.get());
+}
+
+FlaggedResult<void> InPlaceWriter::chmod(TrackedCall& call, PathView path, uint32_t mode) {
+  auto found = paths_.stat_path(call, path);
+  if (!found) return std::unexpected(std::move(found.error()));
+  const struct stat& status = *found;
+  const bool is_dir = S_ISDIR(status.st_mode);
+  if (!is_dir && !S_ISREG(status.st_mode)) return check_regular_file(path, status);
+  mode &= kPermissionBits;
+  const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
+  if (sets_id && !is_dir) {
+    return fail_client_safe(
+        ErrorCode::permission_denied,
+        fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
+                    path.text()));
+  }
+  if (auto allowed = is_dir ? check_directory_mode(call.ctx, path, mode, paths_.is_root(status)) : Result<void>();
+      !allowed) {
+    return allowed;
+  }
+  const auto locked = is_dir ? LockedFile() : lock_existing(call, path);
+  if (!locked) return std::unexpected(locked.error());
+  // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
+  if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) call.flags.aliased = true;
+  auto opened = paths_.open(call, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
+  if (opened) {
+    const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
+    return result < 0 ? fail_errno(result, path) : syncer_.sync_change(path, opened->fd.get());
+  }
+  // The owner may change the mode of a file that it cannot open, so fall back to changing it by name. Set-ID bits are
+  // never set by name, because a file could have been renamed into the directory's place.
+  if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
+  auto target = paths_.find_target(call, path);
+  if (!target) return std::unexpected(std::move(target.error()));
+  const NamedEntry& entry = target->entry;
+  const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
+  if (result < 0) return fail_errno(result, path);
+  if (syncer_.durability_of(path) != Durability::sync) return {};
+  // There is no descriptor for fsync(), so sync the whole file system.
+  return check_synced(syncer_.sync_device(status.st_dev), path);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,194 @@
+#include "ragfs/backends/local/local_backend.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include "ragfs/backends/local/local_identity.h"
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/drop_value.h"
+#include "ragfs/fs/data_source.h"
+
+namespace ragfs {
+
+Result<void> LocalConfig::validate() const {
+  if (root_dir.empty()) return fail(ErrorCode::config, "local_dir is required in configuration");
+  if (stale_temp_age_ms < 60'000) {
+    return fail(ErrorCode::config,
+                fmt::format("localfs stale_temp_age_ms is {}; it must be at least 60000", stale_temp_age_ms));
+  }
+  if (snapshot_attempts < 1 || snapshot_attempts > 1000) {
+    return fail(ErrorCode::config,
+                fmt::format("localfs snapshot_attempts is {}; it must be 1 to 1000", snapshot_attempts));
+  }
+  return {};
+}
+
+Result<std::unique_ptr<LocalBackend>> LocalBackend::open(const LocalConfig& config, PosixFiles& files,
+                                                         const Clock& clock) {
+  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  auto paths = LocalPaths::open(files, config.root_dir, config.mount_path);
+  if (!paths) return std::unexpected(std::move(paths.error()));
+  auto identity = local_identity(files, paths->root_fd(), config.root_dir);
+  if (!identity) return std::unexpected(std::move(identity.error()));
+  return std::unique_ptr<LocalBackend>(new LocalBackend(config, clock, *std::move(paths), *std::move(identity)));
+}
+
+LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalPaths paths, std::string identity)
+    : paths_(std::move(paths)),
+      syncer_(paths_.files(), paths_.root_fd(), config.durability),
+      temp_cleaner_(paths_.files(), temp_names_, config.stale_temp_age_ms),
+      reader_(paths_, temp_cleaner_, clock, config.snapshot_attempts) {
+  traits_.type = "localfs";
+  traits_.identity = std::move(identity);
+  traits_.listings_prove_absence = true;
+  traits_.directory_times = true;
+  traits_.symlinks = true;
+  traits_.ripgrep_semantics = true;
+  traits_.streams_writes = true;
+  traits_.durability = config.durability;
+  services_.local_root = &paths_.root();
+  services_.check_lock_files = [this] { return check_file_locks(); };
+  services_.is_unfinished_move = std::bind_front(&DirectoryEditor::is_unfinished_move, &editor_);
+}
+
+Result<void> LocalBackend::check_file_locks() {
+  PosixFiles& files = paths_.files();
+  const auto lacks_locks = [&](int fd) {
+    struct flock lock = {};
+    lock.l_type = F_RDLCK;
+    return fd >= 0 && locks_are_unsupported(files.get_lock(fd, &lock));
+  };
+  // Testing the directory changes nothing, but some file systems can lock only files.
+  if (!lacks_locks(open_subdirectory(files, paths_.root_fd(), ".").get())) return {};
+  if (!lacks_locks(TempFile(files, temp_names_, paths_.root_fd(), kNewFileMode).fd())) return {};
+  return fail(ErrorCode::config, fmt::format("pathlock.provider filesystem needs file locks (F_OFD_SETLK), which {} "
+                                             "lacks; set pathlock.provider to memory (one process) or cache (Redis)",
+                                             root_dir()));
+}
+
+Result<FileStatus> LocalBackend::stat(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<FileStatus> {
+    auto found = paths_.stat_path(call, path);
+    if (!found) return std::unexpected(std::move(found.error()));
+    // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
+    if (path.is_root() && found->st_nlink == 0) {
+      return fail(ErrorCode::io, "the root directory of this mount was removed; restore it", ENOENT);
+    }
+    return FileStatus{info_of(path.is_root() ? std::string_view("/") : path.name(), *found),
+                      S_ISDIR(found->st_mode) ? std::string() : version_of(*found)};
+  });
+}
+
+Result<FileContent> LocalBackend::read(const Context& ctx, PathView path, const ReadRange& range) {
+  return track_flags(ctx, [&](TrackedCall& call) {
+    const bool needs_snapshot = !range.data_only || !range.expected_version.empty();
+    return needs_snapshot ? reader_.read_snapshot(call, path, range) : reader_.read_data(call, path, range);
+  });
+}
+
+std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span<const PathView> paths) {
+  paths_.root().follow();
+  return Backend::read_many(ctx, paths);
+}
+
+FlaggedResult<std::vector<FileInfo>> LocalBackend::read_dir(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) { return reader_.list(call, path); });
+}
+
+Result<Path> LocalBackend::resolve(const Context& ctx, PathView path) { return paths_.real_path(ctx, path); }
+
+Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                        WriteFlag flag) {
+  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_from(ctx, path, source_of(data), flag);
+  return track_flags(ctx, [&](TrackedCall& call) { return in_place_.write(call, path, data, offset, flag); });
+}
+
+Result<WriteResult> LocalBackend::write_from(const Context& ctx, PathView path, const DataSource& source,
+                                             WriteFlag flag) {
+  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.write_from(call, path, source, flag); });
+}
+
+std::vector<Result<WriteResult>> LocalBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.write_many(call, items); });
+}
+
+std::vector<Result<WriteResult>> LocalBackend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.copy_many(call, items); });
+}
+
+FlaggedResult<bool> LocalBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
+                                                   std::optional<std::string_view> replacement) {
+  return track_flags(ctx,
+                     [&](TrackedCall& call) { return replacer_.compare_and_swap(call, path, expected, replacement); });
+}
+
+FlaggedResult<void> LocalBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (change.size) return in_place_.truncate(call, path, *change.size);
+    if (change.mode) return in_place_.chmod(call, path, *change.mode);
+    FlaggedResult<void> touched = in_place_.touch(call, path);
+    if (touched || touched.error().code != ErrorCode::not_found) return touched;
+    const Result<WriteResult> created =
+        replacer_.write_from(call, path, source_of(std::string_view()), WriteFlag::create_new);
+    if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
+    return in_place_.touch(call, path);  // created concurrently, or a dangling symlink
+  });
+}
+
+Result<void> LocalBackend::sync(const Context& ctx, PathView path) {
+  TrackedCall call{ctx};
+  auto opened = paths_.open(call, path, O_RDONLY);
+  if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  if (auto synced = check_synced(syncer_.sync_file(opened->fd.get()), path); !synced) return synced;
+  // The file is lost with any unsynced directory entry on its path, including those behind a symlink.
+  const Result<Path> real = opened->via_symlink ? paths_.real_path(ctx, path) : Path(path);
+  if (!real) return std::unexpected(real.error());
+  const Context unconfined;  // the path includes directories above the caller's root
+  TrackedCall lookup{unconfined};
+  DirectorySyncs directories(syncer_);
+  for (PathView current : {path, real->view()}) {
+    for (; !current.is_root(); current = current.parent()) {
+      auto entry = paths_.open_parent(lookup, current);
+      if (!entry) return std::unexpected(std::move(entry.error()));
+      directories.add(entry->dir_fd);
+    }
+  }
+  return check_synced(directories.flush(), path);
+}
+
+FlaggedResult<void> LocalBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) { return editor_.mkdir(call, path, mode); });
+}
+
+FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    DirectorySyncs directories(syncer_);
+    if (auto created = editor_.make_parents(call, path, mode, directories); !created) return created;
+    return check_synced(directories.flush(), path.parent());
+  });
+}
+
+FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path) {
+  if (!path.is_root()) return track_flags(ctx, [&](TrackedCall& call) { return editor_.remove(call, path); });
+  // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
+  auto entries = read_dir({}, path);
+  if (!entries) return std::unexpected(std::move(entries.error()));
+  if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
+  return fail(ErrorCode::invalid_operation, "the root cannot be removed");
+}
+
+FlaggedResult<void> LocalBackend::remove_all(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) { return editor_.remove_all(call, path); });
+}
+
+FlaggedResult<void> LocalBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) {
+  return track_flags(ctx, [&](TrackedCall& call) { return editor_.rename(call, from, to, allowed); });
+}
+
+Result<void> LocalBackend::health(Deadline deadline) {
+  paths_.root().follow();
+  return Backend::health(deadline);
+}
+
+}  // namespace ragfs

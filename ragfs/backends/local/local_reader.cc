@@ -1,0 +1,218 @@
+#include "ragfs/backends/local/local_reader.h"
+
+#include <dirent.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <new>
+
+#include "ragfs/backends/local/dir_reader.h"
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/stable_read.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kSmallFileBytes = size_t{16} << 10;  // covers most text files and fits on the stack
+
+FileKind kind_of(unsigned char type) {
+  if (type == DT_REG) return FileKind::file;
+  return type == DT_DIR ? FileKind::directory : FileKind::other;
+}
+
+// False if stat() of a name that is not in `entries` may give another result than not_found: the directory ignores
+// case, or it lacks search permission, which only an empty listing survives.
+Result<bool> proves_absence(PosixFiles& files, PathView path, int dir_fd, const std::vector<FileInfo>& entries) {
+  const auto lookup_gives = [&](const char* name, int expected) -> Result<bool> {
+    struct stat status = {};
+    const int result = retry_interrupted([&] { return files.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+    if (result < 0 && result != -ENOENT && result != -EACCES) return fail_errno(result, path);
+    return result == expected;
+  };
+  if (entries.empty()) return lookup_gives(".", 0);
+  for (const FileInfo& entry : entries) {
+    std::string other = entry.name;
+    const auto letter = std::ranges::find_if(other, [](char c) { return (c | 0x20) >= 'a' && (c | 0x20) <= 'z'; });
+    if (letter == other.end()) continue;
+    *letter ^= 0x20;
+    if (std::ranges::find(entries, other, &FileInfo::name) != entries.end()) return true;
+    return lookup_gives(other.c_str(), -ENOENT);
+  }
+  return true;
+}
+
+// The number of bytes of `file` that lie in `range`.
+uint64_t bytes_in_range(const OpenFile& file, const ReadRange& range) {
+  const auto file_size = static_cast<uint64_t>(file.status.st_size);
+  const uint64_t remaining = file_size - std::min(range.offset, file_size);
+  return range.size == 0 ? remaining : std::min(range.size, remaining);
+}
+
+}  // namespace
+
+Result<Bytes> read_at(PosixFiles& files, PathView path, int fd, uint64_t offset, uint64_t size) try {
+  if (size == 0) return Bytes();
+  ByteBuffer buffer(size);
+  const ssize_t bytes_read = pread_fully(files, fd, buffer.data(), size, static_cast<off_t>(offset));
+  if (bytes_read < 0) return fail_errno(static_cast<int>(bytes_read), path);
+  return std::move(buffer).take(static_cast<size_t>(bytes_read));
+} catch (const std::bad_alloc&) {
+  return fail(ErrorCode::too_large,
+              fmt::format("{}: cannot allocate {} bytes; read the file in ranges", path.text(), size));
+}
+
+LocalReader::LocalReader(const LocalPaths& paths, TempCleaner& temp_cleaner, const Clock& clock, int snapshot_attempts)
+    : paths_(paths), temp_cleaner_(temp_cleaner), clock_(clock), snapshot_attempts_(snapshot_attempts) {
+  struct stat status = {};
+  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &status) == 0)
+    local_clock_device_ = status.st_dev;
+}
+
+Result<OpenedPath> LocalReader::open_noatime(TrackedCall& call, PathView path) {
+  if (use_noatime_.load(std::memory_order_relaxed)) {
+    auto opened = paths_.open(call, path, O_RDONLY | O_NOATIME);
+    if (opened || opened.error().sys_errno != EPERM) return opened;
+    use_noatime_.store(false, std::memory_order_relaxed);  // the file belongs to another user
+  }
+  return paths_.open(call, path, O_RDONLY);
+}
+
+Result<OpenFile> LocalReader::open_lock_file(TrackedCall& call, PathView path) const {
+  // Most lock files are missing, which this finds with one system call.
+  if (auto found = paths_.open(call, path, O_PATH); !found && found.error().code == ErrorCode::not_found) {
+    return std::unexpected(std::move(found.error()));
+  }
+  OpenFile file;
+  const auto entry = paths_.find_entry(call, path, file.status);
+  if (!entry) return std::unexpected(entry.error());
+  if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);
+  file.fd = open_entry(files_, *entry, O_RDONLY);
+  if (!file.fd) return std::unexpected(paths_.lookup_error(file.fd.get(), path));
+  if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  return file;
+}
+
+Result<bool> LocalReader::has_changed(PathView path, const OpenFile& file) const {
+  // The order matters. A rewrite sets the mtime before it unlocks, so a rewrite that overlapped the read either still
+  // holds the lock or is visible to the fstat below. In the opposite order, it could finish between the two checks.
+  if (RewriteLock::is_held(files_, file.fd.get())) return true;
+  struct stat after = {};
+  const int result = stat_fd(files_, file.fd.get(), after);
+  if (result < 0) return fail_errno(result, path);
+  return !same_state(file.status, after);
+}
+
+Result<std::unique_ptr<RewriteLock>> LocalReader::block_rewrites(const Context& ctx, PathView path,
+                                                                 OpenFile& file) const {
+  auto lock = RewriteLock::acquire(files_, file.fd.get(), RewriteLock::Mode::shared, path, ctx.deadline);
+  if (!lock) return lock;
+  if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  return lock;
+}
+
+std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, OpenFile& file) const {
+  std::array<char, kSmallFileBytes> buffer;
+  ssize_t bytes_read = 0;
+  bool is_being_rewritten = false;
+  const StableRead read(clock_);
+  // StableRead needs file times from the local clock. Without them, only refresh the status for the caller's slow path.
+  if (local_clock_device_ != 0) {
+    bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
+    // A stalled rewrite has an old ctime, so only its lock reveals it. As in has_changed(), this precedes the fstat.
+    is_being_rewritten = RewriteLock::is_held(files_, file.fd.get());
+  }
+  // Check the status before the read error, so that a directory is reported as is_a_directory.
+  if (auto checked = stat_open_file(files_, path, file); !checked)
+    return Result<FileContent>(std::unexpect, std::move(checked.error()));
+  if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
+  const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
+  if (!whole || is_being_rewritten || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) {
+    return std::nullopt;
+  }
+  return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
+                             meta_of(file.status, file.via_symlink));
+}
+
+Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path, const ReadRange& range) {
+  auto opened = open_noatime(call, path);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+  if (range.offset == 0 && (range.size == 0 || range.size >= kSmallFileBytes)) {
+    if (auto small = try_read_small(path, file)) return *std::move(small);
+  } else if (auto checked = stat_open_file(files_, path, file); !checked) {
+    return std::unexpected(std::move(checked.error()));
+  }
+  for (int attempt = 0; attempt < snapshot_attempts_; ++attempt) {
+    // The first attempt takes no lock, because has_changed() detects a concurrent change. A retry holds the file's
+    // RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites() refreshes `file.status`.
+    const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
+    if (!lock) return std::unexpected(lock.error());
+    FileMeta meta = meta_of(file.status, file.via_symlink);
+    // Without this check, a file that keeps changing would give `io` instead of stale_handle.
+    if (auto same = check_expected_version(path, range, meta.version); !same) return std::unexpected(same.error());
+    const uint64_t size = bytes_in_range(file, range);
+    auto data = read_at(files_, path, file.fd.get(), range.offset, size);
+    if (!data) return std::unexpected(std::move(data.error()));
+    const Result<bool> changed = has_changed(path, file);
+    if (!changed) return std::unexpected(changed.error());
+    if (data->size() == size && !*changed) return FileContent{*std::move(data), std::move(meta)};
+  }
+  return fail(ErrorCode::io,
+              fmt::format("{}: the file changed during each of {} reads; retry when no other program is writing to it",
+                          path.text(), snapshot_attempts_));
+}
+
+Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, const ReadRange& range) const {
+  auto file = is_lock_file_name(path.name()) ? open_lock_file(call, path) : paths_.open_file(call, path, O_RDONLY);
+  if (!file) return std::unexpected(std::move(file.error()));
+  const auto read_once = [&]() -> Result<FileContent> {
+    auto bytes = read_at(files_, path, file->fd.get(), range.offset, bytes_in_range(*file, range));
+    if (!bytes) return std::unexpected(std::move(bytes.error()));
+    return FileContent{*std::move(bytes), meta_of(file->status, file->via_symlink)};
+  };
+  Result<FileContent> data = read_once();
+  if (!data) return data;
+  const Result<bool> changed = has_changed(path, *file);
+  if (!changed) return std::unexpected(changed.error());
+  if (!*changed) return data;
+  // One retry is enough, because the lock excludes whole-file rewrites.
+  const auto lock = block_rewrites(call.ctx, path, *file);
+  if (!lock) return std::unexpected(lock.error());
+  return read_once();
+}
+
+FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathView path) {
+  auto opened = paths_.open(call, path, O_RDONLY | O_DIRECTORY);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  const int dir_fd = opened->fd.get();
+  std::vector<FileInfo> entries;
+  DirReader reader(files_, dir_fd);
+  bool has_stale_temps = false;
+  while (const char* const name = reader.next()) {
+    if (TempNames::is_temp(name)) {
+      has_stale_temps = has_stale_temps || temp_cleaner_.is_stale(dir_fd, name);
+      continue;
+    }
+    if (entries.size() >= call.ctx.max_listing_entries) return fail_at(ErrorCode::too_large, path);
+    // Most file systems return the kind without a stat call per entry.
+    if (call.ctx.names_only && reader.type() != DT_UNKNOWN) {
+      entries.push_back({.name = name, .kind = kind_of(reader.type())});
+      continue;
+    }
+    struct stat status = {};
+    const int result = retry_interrupted([&] { return files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+    if (result == -ENOENT) continue;  // removed since the directory was read
+    if (result < 0) return std::unexpected(error_from_errno(-result, fmt::format("{}: {}", path.text(), name)));
+    entries.push_back(info_of(name, status));
+  }
+  if (reader.error() < 0) return fail_errno(reader.error(), path);
+  if (has_stale_temps) temp_cleaner_.mark(path);
+  Result<bool> is_proof = call.ctx.names_only ? false : proves_absence(files_, path, dir_fd, entries);
+  if (!is_proof) return std::unexpected(std::move(is_proof.error()));
+  if (!*is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
+  return entries;
+}
+
+}  // namespace ragfs
