@@ -1,6 +1,6 @@
 // EpochStore: access to the epoch record, a small record in the backend that names the tree's current log.
 //
-// S3FileSystem implements it, and SqlFileSystem for PostgreSQL and MariaDB.
+// s3::EpochObject implements it, and SqlBackend for PostgreSQL and MariaDB.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -20,8 +20,6 @@ struct StoredEpoch {
 class EpochStore {
  public:
   virtual ~EpochStore() = default;
-  // False if only one host can reach the backend, as with SQLite.
-  virtual bool has_epoch_record() const = 0;
   // Errors: the backend's.
   virtual Result<StoredEpoch> read_epoch(Deadline deadline) = 0;
   // Replaces the record if it has `version`, or creates it if that is "". Returns false if the condition failed.

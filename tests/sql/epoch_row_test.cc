@@ -3,7 +3,7 @@
 
 #include <fstream>
 
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "tests/redis/redis_fixture.h"
 #include "tests/sql/sql_server.h"
 #include "tests/support/build_paths.h"
@@ -19,7 +19,11 @@ class SqlEpochRecord : public ::testing::TestWithParam<SqlConfig::Database> {
   ~SqlEpochRecord() override { redis_test::end_program(pooler_); }
 
   bool is_postgres() const { return GetParam() == SqlConfig::Database::postgresql; }
-  static std::shared_ptr<SqlFileSystem> open(const SqlConfig& config) { return SqlFileSystem::open(config).value(); }
+  static std::shared_ptr<Backend> open(const SqlConfig& config) { return SqlBackend::open(config).value(); }
+
+  static std::shared_ptr<EpochStore> store_of(const std::shared_ptr<Backend>& backend) {
+    return {backend, backend->services().epoch_store};
+  }
 
   // Starts a pooler that resets the session after every transaction, and points config_ to it.
   void start_pooler() {
@@ -42,7 +46,7 @@ class SqlEpochRecord : public ::testing::TestWithParam<SqlConfig::Database> {
     pooler_ = redis_test::start_program(command, dir_ / "log");
     config_.server.port = port;
     config_.server.tls = "off";
-    ASSERT_TRUE(redis_test::eventually([&] { return SqlFileSystem::open(config_).has_value(); }))
+    ASSERT_TRUE(redis_test::eventually([&] { return SqlBackend::open(config_).has_value(); }))
         << redis_test::log_tail(dir_ / "log");
   }
 
@@ -64,13 +68,13 @@ TEST_P(SqlEpochRecord, OneOfSeveralConcurrentSwapsSucceedsBehindAPooler) {
   }
   const auto direct = open(config_);
   ASSERT_NO_FATAL_FAILURE(start_pooler());
-  epoch_test::check_concurrent_swaps({open(config_), open(config_), direct});
+  epoch_test::check_concurrent_swaps({store_of(open(config_)), store_of(open(config_)), store_of(direct)});
 
   const Context ctx;
-  const StoredEpoch before = direct->read_epoch(in_a_minute()).value();
+  const StoredEpoch before = store_of(direct)->read_epoch(in_a_minute()).value();
   EXPECT_TRUE(direct->read_dir(ctx, PathView()).value().empty());
   ASSERT_TRUE(direct->remove_all(ctx, PathView()));
-  EXPECT_EQ(direct->read_epoch(in_a_minute()).value().bytes, before.bytes);
+  EXPECT_EQ(store_of(direct)->read_epoch(in_a_minute()).value().bytes, before.bytes);
   EXPECT_EQ(open(config_)->traits().identity, direct->traits().identity);
 }
 
@@ -90,10 +94,10 @@ TEST_P(SqlEpochRecord, AReadOnlySessionJoinsTheLog) {
     SqlServer::run(root, fmt::format("GRANT SELECT ON {}.* TO reader@'127.0.0.1' IDENTIFIED BY '{}'",
                                      config_.server.database, config_.server.password.value()));
   }
-  epoch_test::check_read_only_node(open(read_only), writer, dir_.path());
+  epoch_test::check_read_only_node(store_of(open(read_only)), store_of(writer), dir_.path());
 }
 
-TEST(SqliteEpochRecord, DoesNotExist) { EXPECT_FALSE(SqlFileSystem::open({}).value()->has_epoch_record()); }
+TEST(SqliteEpochRecord, DoesNotExist) { EXPECT_EQ(SqlBackend::open({}).value()->services().epoch_store, nullptr); }
 
 }  // namespace
 }  // namespace ragfs::sql_test

@@ -2,8 +2,9 @@
 #include <atomic>
 #include <thread>
 
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::sql_test {
 namespace {
@@ -22,7 +23,7 @@ class SqlServers : public ::testing::TestWithParam<Database> {
     config_ = SqlServer::shared(GetParam()).fresh_config();
     fs_ = open();
   }
-  std::unique_ptr<SqlFileSystem> open() const { return SqlFileSystem::open(config_).value(); }
+  std::unique_ptr<FileSystem> open() const { return as_file_system(SqlBackend::open(config_)).value(); }
   void put(std::string_view path, std::string_view data) {
     const auto written = fs_->write(ctx_, P(path), data, 0, WriteFlag::create);
     ASSERT_TRUE(written.has_value()) << written.error().text();
@@ -34,7 +35,7 @@ class SqlServers : public ::testing::TestWithParam<Database> {
 
   SqlConfig config_;
   Context ctx_;
-  std::unique_ptr<SqlFileSystem> fs_;
+  std::unique_ptr<FileSystem> fs_;
 };
 
 // Regression suites, named after the reports in docs/internals/cases.md.
@@ -82,7 +83,7 @@ TEST_P(CaseA38, DeadServerIsANetworkError) {
   EXPECT_EQ(kind(fs_->exists(ctx_, P("/f"))), "network");
   EXPECT_EQ(kind(fs_->read_dir(ctx_, P("/"))), "network");
   EXPECT_EQ(kind(fs_->write(ctx_, P("/f"), "lost", 0, WriteFlag::create)), "network");
-  EXPECT_EQ(kind(SqlFileSystem::open(config_)), "network");
+  EXPECT_EQ(kind(SqlBackend::open(config_)), "network");
   server.start();
   ctx_.deadline = Deadline::never();
   EXPECT_EQ(get("/f"), "kept");
@@ -100,10 +101,10 @@ TEST_P(SqlServers, SafetyReportsAServerThatDoesNotSync) {
 TEST_P(SqlServers, ReportsLoginErrors) {
   SqlConfig wrong = config_;
   wrong.server.password = "guessed";
-  EXPECT_EQ(kind(SqlFileSystem::open(wrong)), "permission_denied");
+  EXPECT_EQ(kind(SqlBackend::open(wrong)), "permission_denied");
   wrong = config_;
   wrong.server.database = "no_such_database";
-  const auto opened = SqlFileSystem::open(wrong);
+  const auto opened = SqlBackend::open(wrong);
   EXPECT_EQ(kind(opened), "config");
   EXPECT_NE(opened.error().message.find("no_such_database"), std::string::npos) << opened.error().message;
   EXPECT_EQ(opened.error().message.find(config_.server.password.value()), std::string::npos);

@@ -7,6 +7,7 @@
 #include "openviking/client/client.h"
 #include "ragfs/base/pause_point.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::sql_test {
 namespace {
@@ -31,7 +32,7 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
                      {"password", config.server.password.value()},
                      {"database", config.server.database}};
     }
-    outside_ = SqlFileSystem::open(config).value();
+    outside_ = as_file_system(SqlBackend::open(config)).value();
     for (const char* path : {"/top", "/a/d/f", "/a/d/g", "/a/e/f"}) {
       ASSERT_EQ(kind(outside_->ensure_parent_dirs(ctx_, P(path), 0750)), "ok");
       ASSERT_EQ(kind(outside_->write(ctx_, P(path), "needle", 0, WriteFlag::create)), "ok");
@@ -83,7 +84,7 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
   Context ctx_;
   nlohmann::json parameters_;
   std::atomic<uint64_t> statements_{0};
-  std::unique_ptr<SqlFileSystem> outside_;
+  std::unique_ptr<FileSystem> outside_;
   std::unique_ptr<Client> ours_;
 };
 

@@ -1,4 +1,4 @@
-// FileTable: the SQL statements of sqlfs, run on one connection. SqlFileSystem adds transactions and file system
+// FileTable: the SQL statements of sqlfs, run on one connection. SqlBackend adds transactions and file system
 // semantics.
 //
 // Each file or directory is one row of `files`, keyed by its full path. The content of a file larger than kInlineBytes

@@ -1,5 +1,5 @@
 // initialize_tree(): the schema setup that all three databases share. The row of `file_tree` whose key `one` is 1 holds
-// the tree ID, a UUID that is part of the backend identity. sql_epoch.cc describes the only other row.
+// the tree ID, a UUID that is part of the backend identity. epoch_row.h describes the only other row.
 // The root's mode 493 is 0755.
 #include <fmt/format.h>
 

@@ -1,10 +1,10 @@
-// SqlFileSystem: connection setup, configuration checks, stalled sessions and durability.
+#include "ragfs/backends/sql/sql_database.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/secret_text.h"
@@ -123,7 +123,7 @@ Result<void> SqlConfig::validate() const {
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
 
-Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& config, const Clock& clock) {
+Result<std::unique_ptr<SqlDatabase>> SqlDatabase::open(const SqlConfig& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
   auto connect = connector(config);
   if (!connect) return std::unexpected(std::move(connect.error()));
@@ -135,18 +135,15 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   const int64_t writers = embedded ? 1 : std::max<int64_t>(1, connections - std::max<int64_t>(1, connections / 4));
   const sql::PoolConfig pool{.connections = connections, .writers = writers, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
-  std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
-  fs->traits_.type = "sqlfs";
-  fs->traits_.listings_prove_absence = true;
-  fs->traits_.listings_include_versions = true;
-  fs->traits_.process_local = in_memory;
-  fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
-  auto prepared = sql::retry_while_busy(fs->busy_deadline(Deadline::never()), [&] { return fs->prepare_database(); });
+  std::unique_ptr<SqlDatabase> db(new SqlDatabase(config, dialect, pool, *std::move(connect)));
+  db->traits_.process_local = in_memory;
+  db->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
+  auto prepared = sql::retry_while_busy(db->busy_deadline(Deadline::never()), [&] { return db->prepare_database(); });
   if (!prepared) return std::unexpected(std::move(prepared.error()));
-  return fs;
+  return db;
 }
 
-Result<void> SqlFileSystem::prepare_database() {
+Result<void> SqlDatabase::prepare_database() {
   auto connection = pool_.take(Deadline::never(), /*for_writing=*/true);
   if (!connection) return std::unexpected(std::move(connection.error()));
   auto identity = prepare(config_, **connection);
@@ -155,7 +152,7 @@ Result<void> SqlFileSystem::prepare_database() {
   return probe_durability(config_, **connection, traits_);
 }
 
-bool SqlFileSystem::end_stalled_sessions(Deadline deadline) {
+bool SqlDatabase::end_stalled_sessions(Deadline deadline) {
   if (dialect_.end_stalled_sessions.empty() || deadline.expired()) return false;
   auto connection = pool_.take(deadline, /*for_writing=*/false);
   if (!connection) return false;
@@ -164,35 +161,46 @@ bool SqlFileSystem::end_stalled_sessions(Deadline deadline) {
   return ended && !ended->rows.empty();
 }
 
-bool SqlFileSystem::are_writes_blocked(Deadline deadline) {
+bool SqlDatabase::are_writes_blocked(Deadline deadline) {
   constexpr int64_t kBlockedAfterMs = 2'000;
   const Result<void> locked = sql::retry_while_busy(Deadline::in_ms(kBlockedAfterMs), [&]() -> Result<void> {
     // With a server, blocked writers may hold all connections that are lent for writing.
-    auto connection = pool_.take(deadline, /*for_writing=*/config_.database == Database::sqlite);
+    auto connection = pool_.take(deadline, /*for_writing=*/is_embedded());
     if (!connection) return std::unexpected(std::move(connection.error()));
     return drop_value(sql::Transaction::begin(**connection, dialect_.begin, deadline));
   });
   return !locked && locked.error().code == ErrorCode::would_block && !end_stalled_sessions(deadline);
 }
 
-// SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
-Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
-  if (config_.database != Database::sqlite || traits_.durability != Durability::atomic) {
-    return FileSystem::sync(ctx, path);
-  }
-  if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
-  const Result<void> synced = sql::retry_while_busy(busy_deadline(ctx.deadline), [&]() -> Result<void> {
-    auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
+Result<void> SqlDatabase::checkpoint(Deadline deadline) {
+  return sql::retry_while_busy(busy_deadline(deadline), [&]() -> Result<void> {
+    auto connection = pool_.take(deadline, /*for_writing=*/true);
     if (!connection) return std::unexpected(std::move(connection.error()));
     // A checkpoint syncs the log, and then the database.
-    const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
+    const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, deadline);
     if (!result) return std::unexpected(result.error());
     // The first column is 0 if the checkpoint completed, and 1 if another connection blocked it.
     if (result->rows.front().front().number == 0) return {};
-    return fail(ErrorCode::would_block, "");  // causes a retry; replaced below if the database stays busy
+    return fail(ErrorCode::would_block, "the database is busy");
   });
-  if (synced || synced.error().code != ErrorCode::would_block) return synced;
-  return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
+}
+
+Result<sql::QueryResult> SqlDatabase::run_alone(std::string_view statement, std::span<const sql::Param> params,
+                                                Deadline deadline) {
+  return with_retries(Context{.deadline = deadline}, [&](bool& conflict) -> Result<sql::QueryResult> {
+    auto connection = pool_.take(deadline, /*for_writing=*/false);
+    if (!connection) return std::unexpected(std::move(connection.error()));
+    Result<sql::QueryResult> result = (*connection)->run(statement, params, deadline);
+    conflict = !result && (result.error().code == ErrorCode::would_block || result.error().code == ErrorCode::network);
+    return result;
+  });
+}
+
+// Here already_exists is a duplicate key: a concurrent transaction inserted the same path first.
+Error SqlDatabase::conflict_to_timeout(Error error) {
+  if (error.code != ErrorCode::would_block && error.code != ErrorCode::already_exists) return error;
+  return {ErrorCode::timeout, error.message + " (too many conflicts with concurrent writers; retry later)",
+          error.sys_errno};
 }
 
 }  // namespace ragfs

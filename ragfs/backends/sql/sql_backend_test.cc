@@ -1,6 +1,6 @@
 // Tests specific to sqlfs: upstream compatibility, files in parts, batching and atomicity. General file system
 // behaviour is tested in tests/contract.
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/sql/sql_backend.h"
 
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -14,6 +14,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
@@ -34,7 +35,7 @@ INSERT INTO files VALUES ('/', 1, 493, 0, 1797487093, NULL), ('/d', 1, 493, 0, 1
   ('/d/f.md', 0, 384, 3, 1797487094, X'00FF61'), ('/d/empty', 0, 420, 0, 1797487093, X'');
 )sql";
 
-class SqlFileSystemTest : public ::testing::Test {
+class SqlBackendTest : public ::testing::Test {
  protected:
   void SetUp() override {
     std::string pattern = (std::filesystem::temp_directory_path() / "ragfs_sql_XXXXXX").string();
@@ -51,7 +52,7 @@ class SqlFileSystemTest : public ::testing::Test {
 
   void open() {
     fs_.reset();
-    auto opened = SqlFileSystem::open(config_);
+    auto opened = as_file_system(SqlBackend::open(config_));
     ASSERT_TRUE(opened.has_value()) << opened.error().text();
     fs_ = std::move(*opened);
   }
@@ -83,10 +84,10 @@ class SqlFileSystemTest : public ::testing::Test {
   std::string dir_;
   SqlConfig config_;
   Context ctx_;
-  std::unique_ptr<SqlFileSystem> fs_;
+  std::unique_ptr<FileSystem> fs_;
 };
 
-TEST_F(SqlFileSystemTest, MigratesAnUpstreamTable) {
+TEST_F(SqlBackendTest, MigratesAnUpstreamTable) {
   {
     auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
     ASSERT_TRUE((*connection)->script(kUpstreamTable, Deadline::never()).has_value());
@@ -106,7 +107,7 @@ TEST_F(SqlFileSystemTest, MigratesAnUpstreamTable) {
 }
 
 // These are the statements that upstream runs.
-TEST_F(SqlFileSystemTest, SeesConcurrentUpstreamWrites) {
+TEST_F(SqlBackendTest, SeesConcurrentUpstreamWrites) {
   open();
   ASSERT_TRUE(fs_->mkdir(ctx_, P("/d"), 0755).has_value());
   run_sql("INSERT INTO files (path, is_dir, mode, size, mod_time, data) VALUES ('/d/new', 0, 420, 1, 5, X'31')");
@@ -122,18 +123,18 @@ TEST_F(SqlFileSystemTest, SeesConcurrentUpstreamWrites) {
   EXPECT_TRUE(fs_->read_dir(ctx_, P("/d"))->empty());
 }
 
-TEST_F(SqlFileSystemTest, RejectsAnUnrelatedFilesTable) {
+TEST_F(SqlBackendTest, RejectsAnUnrelatedFilesTable) {
   run_sql("CREATE TABLE files (name TEXT, blob BLOB)");
-  const auto opened = SqlFileSystem::open(config_);
+  const auto opened = SqlBackend::open(config_);
   ASSERT_FALSE(opened.has_value());
   EXPECT_EQ(opened.error().code, ErrorCode::config);
   EXPECT_NE(opened.error().message.find("has no column `path`"), std::string::npos) << opened.error().message;
   config_.db_path = dir_ + "/no/tree.db";
-  EXPECT_EQ(SqlFileSystem::open(config_).error().code, ErrorCode::io);
+  EXPECT_EQ(SqlBackend::open(config_).error().code, ErrorCode::io);
 }
 
 // Regression test: LIKE treated '_' and '%' as wildcards and ignored case, and rename confused bytes with characters.
-TEST_F(SqlFileSystemTest, MatchesNamesLiterally) {
+TEST_F(SqlBackendTest, MatchesNamesLiterally) {
   open();
   for (const char* dir : {"/a_b", "/aXb", "/100%", "/100 per cent", "/Foo", "/foo", "/\xe4\xb8\xad\xe6\x96\x87"}) {
     ASSERT_TRUE(fs_->mkdir(ctx_, P(dir), 0755).has_value());
@@ -151,7 +152,7 @@ TEST_F(SqlFileSystemTest, MatchesNamesLiterally) {
   EXPECT_EQ(fs_->read_dir(ctx_, P("/caf\xc3\xa9"))->at(0).name, "f");
 }
 
-TEST_F(SqlFileSystemTest, StoresLargeFilesInParts) {
+TEST_F(SqlBackendTest, StoresLargeFilesInParts) {
   config_.max_file_bytes = 16 << 20;
   open();
   std::string large;
@@ -163,6 +164,7 @@ TEST_F(SqlFileSystemTest, StoresLargeFilesInParts) {
     EXPECT_EQ(fs_->read(ctx_, P("/f"), offset, 7)->view(), std::string_view(large).substr(offset, 7)) << offset;
   }
   EXPECT_TRUE(fs_->read(ctx_, P("/f"), large.size(), 0)->empty());
+  EXPECT_EQ(fs_->read_range(ctx_, P("/f"), {.offset = 6 << 20, .size = 7})->meta.size, large.size());
   EXPECT_EQ(fs_->read_many(ctx_, std::vector<PathView>{P("/f")}).front()->view(), large);
   ASSERT_TRUE(fs_->write(ctx_, P("/f"), "end", 0, WriteFlag::append).has_value());
   EXPECT_EQ(get("/f"), large + "end");
@@ -182,7 +184,7 @@ TEST_F(SqlFileSystemTest, StoresLargeFilesInParts) {
             ErrorCode::invalid_operation);
 }
 
-TEST_F(SqlFileSystemTest, BatchesManyPathsPerStatement) {
+TEST_F(SqlBackendTest, BatchesManyPathsPerStatement) {
   open();
   std::vector<std::string> names;
   for (int i = 0; i < 300; ++i) names.push_back("/d" + std::to_string(i));
@@ -218,18 +220,17 @@ TEST_F(SqlFileSystemTest, BatchesManyPathsPerStatement) {
 }
 
 // Kills a process between any two statements of an operation.
-TEST_F(SqlFileSystemTest, MutationsAreAtomicWhenTheProcessIsKilled) {
+TEST_F(SqlBackendTest, MutationsAreAtomicWhenTheProcessIsKilled) {
   config_.max_file_bytes = 16 << 20;
   const std::string large((6 << 20) + 1, 'l');
-  using Operation = std::function<void(SqlFileSystem&, const Context&)>;
+  using Operation = std::function<void(FileSystem&, const Context&)>;
   const std::vector<std::pair<const char*, Operation>> operations = {
-      {"rename", [](SqlFileSystem& fs, const Context& ctx) { (void)fs.rename(ctx, P("/from"), P("/to")).has_value(); }},
-      {"remove_all", [](SqlFileSystem& fs, const Context& ctx) { (void)fs.remove_all(ctx, P("/from")).has_value(); }},
-      {"replace",
-       [](SqlFileSystem& fs, const Context& ctx) { (void)fs.replace(ctx, P("/from/f"), P("/g")).has_value(); }},
+      {"rename", [](FileSystem& fs, const Context& ctx) { (void)fs.rename(ctx, P("/from"), P("/to")).has_value(); }},
+      {"remove_all", [](FileSystem& fs, const Context& ctx) { (void)fs.remove_all(ctx, P("/from")).has_value(); }},
+      {"replace", [](FileSystem& fs, const Context& ctx) { (void)fs.replace(ctx, P("/from/f"), P("/g")).has_value(); }},
       {"copy",
-       [](SqlFileSystem& fs, const Context& ctx) { (void)fs.copy(ctx, P("/from/f"), P("/new/dir/f")).has_value(); }},
-      {"write", [&](SqlFileSystem& fs,
+       [](FileSystem& fs, const Context& ctx) { (void)fs.copy(ctx, P("/from/f"), P("/new/dir/f")).has_value(); }},
+      {"write", [&](FileSystem& fs,
                     const Context& ctx) { (void)fs.write(ctx, P("/g"), large, 0, WriteFlag::create).has_value(); }},
   };
   for (const auto& [name, operation] : operations) {
@@ -247,7 +248,7 @@ TEST_F(SqlFileSystemTest, MutationsAreAtomicWhenTheProcessIsKilled) {
       fs_.reset();  // SQLite connections must not cross a fork
       const pid_t child = ::fork();
       if (child == 0) {
-        auto fs = SqlFileSystem::open(config_);
+        auto fs = as_file_system(SqlBackend::open(config_));
         int statements = 0;
         const auto count = [&] {
           if (++statements == killed_at) ::kill(::getpid(), SIGKILL);
@@ -269,7 +270,7 @@ TEST_F(SqlFileSystemTest, MutationsAreAtomicWhenTheProcessIsKilled) {
   }
 }
 
-TEST_F(SqlFileSystemTest, WriteTimesOutWhileTheDatabaseIsLocked) {
+TEST_F(SqlBackendTest, WriteTimesOutWhileTheDatabaseIsLocked) {
   config_.busy_timeout_ms = 50;
   open();
   put("/f", "x");

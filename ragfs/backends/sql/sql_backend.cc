@@ -1,0 +1,396 @@
+#include "ragfs/backends/sql/sql_backend.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <iterator>
+#include <map>
+#include <utility>
+
+#include "ragfs/base/drop_value.h"
+
+namespace ragfs {
+namespace {
+
+constexpr uint32_t kModeBits = 07777;
+
+WriteResult write_result(uint64_t bytes, const SqlEntry& entry) { return {.bytes = bytes, .meta = entry.meta()}; }
+
+// Locks and returns the row of `path`. Errors: not_found.
+Result<SqlEntry> lock_entry(FileTable& table, PathView path) {
+  auto found = table.find_for_update(path);
+  if (!found) return std::unexpected(std::move(found.error()));
+  if (!*found) return fail_at(ErrorCode::not_found, path);
+  return **found;
+}
+
+// Locks the row of `path` if the call has a Context::expected_version. Errors: stale_handle.
+Result<void> check_row_version(FileTable& table, const Context& ctx, PathView path) {
+  if (ctx.expected_version.empty()) return {};
+  const auto found = table.find_for_update(path);
+  if (!found) return std::unexpected(found.error());
+  if (*found && ((*found)->is_dir || (*found)->meta().version == ctx.expected_version)) return {};
+  return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
+}
+
+// Locks and returns the file at `path` if its content equals `expected`. Errors: is_a_directory.
+Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView path, std::string_view expected) {
+  const auto entry = lock_entry(table, path);
+  if (!entry && entry.error().code == ErrorCode::not_found) return std::nullopt;
+  if (!entry) return std::unexpected(entry.error());
+  if (entry->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+  if (entry->size != expected.size()) return std::nullopt;
+  const auto file = table.read(path);
+  if (!file) return std::unexpected(file.error());
+  return file->data == expected ? std::optional(*entry) : std::nullopt;
+}
+
+// Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
+// If the parent is missing, the nearest existing ancestor decides the error: a file gives not_a_directory, as in POSIX.
+Result<void> check_parent(FileTable& table, PathView path) {
+  const PathView parent = path.parent();
+  for (PathView ancestor = parent;; ancestor = ancestor.parent()) {
+    const auto found = table.find(ancestor);
+    if (!found) return std::unexpected(found.error());
+    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, parent);
+    if (*found && ancestor == parent) return {};
+    if (*found || ancestor.is_root()) return fail_at(ErrorCode::not_found, parent);
+  }
+}
+
+Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
+  std::vector<PathView> missing;  // deepest first
+  for (PathView ancestor = path.parent();; ancestor = ancestor.parent()) {
+    const auto found = table.find(ancestor);
+    if (!found) return std::unexpected(found.error());
+    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
+    if (*found || ancestor.is_root()) break;
+    missing.push_back(ancestor);
+  }
+  for (; !missing.empty(); missing.pop_back()) {
+    if (auto added = table.add_directory(missing.back(), mode & kModeBits, now_ns); !added) return added;
+  }
+  return {};
+}
+
+// Checks that `source` may replace `to`, and removes `to` if it exists. Errors: those of rename().
+Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
+  // An ancestor of `from` is never empty.
+  if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  if (auto parent = check_parent(table, to); !parent) return parent;
+  const auto target = table.find_for_update(to);
+  if (!target) return std::unexpected(target.error());
+  if (!*target) return {};
+  if (source.is_dir && !(*target)->is_dir) return fail_at(ErrorCode::not_a_directory, to);
+  if (!source.is_dir && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
+  if (source.is_dir) {
+    const auto has_children = table.has_children(to);
+    if (!has_children) return std::unexpected(has_children.error());
+    if (*has_children) return fail_at(ErrorCode::directory_not_empty, to);
+  }
+  return table.erase(to, **target);
+}
+
+// Returns one result per path: `convert` applied to its row, or not_found.
+template <typename T, typename Convert>
+std::vector<Result<T>> results_for(std::span<const PathView> paths, Result<std::vector<SqlFile>>&& found,
+                                   Convert convert) {
+  if (!found) return {paths.size(), Result<T>(std::unexpected(found.error()))};
+  std::map<std::string_view, SqlFile*> by_path;
+  for (SqlFile& file : *found) by_path.emplace(file.path, &file);
+  std::vector<Result<T>> results;
+  results.reserve(paths.size());
+  for (const PathView path : paths) {
+    const auto it = by_path.find(path.text());
+    results.push_back(it == by_path.end() ? Result<T>(fail_at(ErrorCode::not_found, path))
+                                          : convert(path, *it->second));
+  }
+  return results;
+}
+
+std::string_view display_name(PathView path) { return path.is_root() ? "/" : path.name(); }
+
+}  // namespace
+
+Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, const Clock& clock) {
+  auto database = SqlDatabase::open(config);
+  if (!database) return std::unexpected(std::move(database.error()));
+  return std::unique_ptr<SqlBackend>(new SqlBackend(*std::move(database), clock, config.max_file_bytes));
+}
+
+SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
+    : Backend(database->traits()), database_(std::move(database)), clock_(clock), max_file_bytes_(max_file_bytes) {
+  traits_.type = "sqlfs";
+  traits_.database = true;
+  traits_.listings_prove_absence = true;
+  traits_.listings_include_versions = true;
+  if (!database_->is_embedded()) services_.epoch_store = &epoch_row_;  // only one host can reach SQLite
+  // Every write gets a new random version. Triggers do the same for writes by other programs.
+  services_.proves_content = [](std::string_view version, std::string_view /*data*/) { return !version.empty(); };
+}
+
+Result<FileContent> SqlBackend::read(const Context& ctx, PathView path, const ReadRange& range) {
+  auto file = database_->query(ctx, [&](FileTable& table) { return table.read(path, range.offset, range.size); });
+  if (!file) return std::unexpected(std::move(file.error()));
+  return FileContent{Bytes::from_string(std::move(file->data)), file->entry.meta()};
+}
+
+Result<FileStatus> SqlBackend::stat(const Context& ctx, PathView path) {
+  const auto entry = database_->query(ctx, [&](FileTable& table) { return table.find(path); });
+  if (!entry) return std::unexpected(entry.error());
+  if (!*entry) return fail_at(ErrorCode::not_found, path);
+  return FileStatus{(*entry)->info(display_name(path)), (*entry)->is_dir ? "" : (*entry)->meta().version};
+}
+
+FlaggedResult<std::vector<FileInfo>> SqlBackend::read_dir(const Context& ctx, PathView path) {
+  return std::move(read_dir_many(ctx, {&path, 1}).front());
+}
+
+std::vector<Result<std::vector<FileInfo>>> SqlBackend::read_dir_many(const Context& ctx,
+                                                                     std::span<const PathView> paths) {
+  using Listing = Result<std::vector<FileInfo>>;
+  auto listings = database_->query(ctx, [&](FileTable& table) { return table.list(paths, ctx.max_listing_entries); });
+  if (!listings) return {paths.size(), Listing(std::unexpected(listings.error()))};
+  std::vector<Listing> results;
+  results.reserve(paths.size());
+  for (size_t i = 0; i < paths.size(); ++i) {
+    const std::optional<SqlEntry>& self = (*listings)[i].self;
+    if (!self) {
+      results.push_back(fail_at(ErrorCode::not_found, paths[i]));
+    } else if (!self->is_dir) {
+      results.push_back(fail_at(ErrorCode::not_a_directory, paths[i]));
+    } else {
+      results.push_back(std::move((*listings)[i].children));
+    }
+  }
+  return results;
+}
+
+std::vector<Result<FileInfo>> SqlBackend::stat_many(const Context& ctx, std::span<const PathView> paths) {
+  auto found = database_->query(ctx, [&](FileTable& table) { return table.find_many(paths, /*with_data=*/false); });
+  return results_for<FileInfo>(paths, std::move(found), [](PathView path, const SqlFile& file) {
+    return Result<FileInfo>(file.entry.info(display_name(path)));
+  });
+}
+
+std::vector<Result<Bytes>> SqlBackend::read_many(const Context& ctx, std::span<const PathView> paths) {
+  auto found = database_->query(ctx, [&](FileTable& table) { return table.find_many(paths, /*with_data=*/true); });
+  return results_for<Bytes>(paths, std::move(found), [&](PathView path, const SqlFile& file) -> Result<Bytes> {
+    if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    // A large file is stored in parts in another table, so it needs its own query.
+    return file.entry.parts == 0 ? Bytes::copy(file.data) : Backend::read_many(ctx, {&path, 1}).front();
+  });
+}
+
+Result<void> SqlBackend::check_size(uint64_t size) const {
+  if (size <= max_file_bytes_) return {};
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("file size exceeds maximum limit of {}MB (got {} bytes)", max_file_bytes_ >> 20, size));
+}
+
+Result<WriteResult> SqlBackend::write_in(FileTable& table, PathView path, std::string_view data, uint64_t offset,
+                                         WriteFlag flag) const {
+  const auto found = table.find_for_update(path);
+  if (!found) return std::unexpected(found.error());
+  const int64_t now_ns = clock_.wall_ns();
+  Result<SqlEntry> entry;
+  if (!*found) {
+    if (flag != WriteFlag::create && flag != WriteFlag::create_new) return fail_at(ErrorCode::not_found, path);
+    if (auto valid = table.check_new(path); !valid) return std::unexpected(std::move(valid.error()));
+    if (auto parent = check_parent(table, path); !parent) return std::unexpected(std::move(parent.error()));
+    entry = table.add_file(path, data, now_ns);
+  } else if (flag == WriteFlag::create_new) {
+    return fail_at(ErrorCode::already_exists, path);
+  } else if ((*found)->is_dir) {
+    return fail_at(ErrorCode::is_a_directory, path);
+  } else if (flag == WriteFlag::append || flag == WriteFlag::none) {
+    uint64_t start = flag == WriteFlag::append ? (*found)->size : offset;
+    if (start > UINT64_MAX - data.size()) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
+    }
+    if (auto valid = check_size(data.empty() ? 0 : start + data.size()); !valid) {
+      return std::unexpected(std::move(valid.error()));
+    }
+    auto file = table.read(path);
+    if (!file) return std::unexpected(std::move(file.error()));
+    std::string& content = file->data;
+    if (flag == WriteFlag::append) start = content.size();  // another program may have set `data` without `size`
+    if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
+    content.replace(std::min<size_t>(start, content.size()), data.size(), data);
+    entry = table.set_content(path, **found, content, now_ns);
+  } else {
+    entry = table.set_content(path, **found, data, now_ns);
+  }
+  if (!entry) return std::unexpected(std::move(entry.error()));
+  return write_result(data.size(), *entry);
+}
+
+Result<WriteResult> SqlBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                      WriteFlag flag) {
+  if (auto valid = check_size(data.size()); !valid) return std::unexpected(std::move(valid.error()));
+  return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<WriteResult> {
+    const Result<void> same = flag == WriteFlag::create_new ? Result<void>() : check_row_version(table, ctx, path);
+    return same ? write_in(table, path, data, offset, flag) : std::unexpected(same.error());
+  });
+}
+
+template <typename Item, typename Apply>
+std::vector<Result<WriteResult>> SqlBackend::in_transactions(const Context& ctx, std::span<const Item> items,
+                                                             const Apply& apply) {
+  using Results = std::vector<Result<WriteResult>>;
+  constexpr size_t kItemsPerTransaction = 256;
+  Results all;
+  for (size_t at = 0; at < items.size(); at += kItemsPerTransaction) {
+    const std::span<const Item> batch = items.subspan(at, std::min(items.size() - at, kItemsPerTransaction));
+    auto results = database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<Results> {
+      Results out;
+      for (const Item& item : batch) {
+        out.push_back(apply(table, item));
+        // A failed statement aborts the transaction, including the earlier items of this batch. Other errors, such as
+        // not_found, affect only their own item. A single copy must not leave its new parents behind.
+        if (table.failed() || (batch.size() == 1 && !out.back())) return std::unexpected(out.back().error());
+      }
+      return out;
+    });
+    if (!results) results = Results(batch.size(), std::unexpected(results.error()));
+    std::ranges::move(*results, std::back_inserter(all));
+  }
+  return all;
+}
+
+std::vector<Result<WriteResult>> SqlBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  return in_transactions(ctx, items, [this](FileTable& table, const WriteItem& item) -> Result<WriteResult> {
+    if (auto valid = check_size(item.data.size()); !valid) return std::unexpected(std::move(valid.error()));
+    return write_in(table, item.path, item.data, 0, WriteFlag::create);
+  });
+}
+
+FlaggedResult<void> SqlBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    const auto found = table.find(path);
+    if (!found) return std::unexpected(found.error());
+    if (*found) return fail_at(ErrorCode::already_exists, path);
+    if (auto parent = check_parent(table, path); !parent) return parent;
+    return table.add_directory(path, mode & kModeBits, clock_.wall_ns());
+  });
+}
+
+FlaggedResult<void> SqlBackend::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  // Usually the parent exists, which a read can confirm without taking the write lock.
+  const auto parent = stat(ctx, path.parent());
+  if (parent && parent->info.is_dir()) return {};
+  return database_->transact(ctx, TreeLock::shared,
+                             [&](FileTable& table) { return add_parents(table, path, mode, clock_.wall_ns()); });
+}
+
+FlaggedResult<void> SqlBackend::remove(const Context& ctx, PathView path) {
+  return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    if (auto same = check_row_version(table, ctx, path); !same) return std::unexpected(same.error());
+    const auto entry = lock_entry(table, path);
+    if (!entry) return std::unexpected(entry.error());
+    if (entry->is_dir) {
+      const auto has_children = table.has_children(path);
+      if (!has_children) return std::unexpected(has_children.error());
+      if (*has_children) return fail_at(ErrorCode::directory_not_empty, path);
+    }
+    if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
+    return table.erase(path, *entry);
+  });
+}
+
+FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path) {
+  return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto entry = lock_entry(table, path);
+    if (!entry) return std::unexpected(entry.error());
+    if (entry->is_dir) {
+      if (auto erased = table.erase_below(path); !erased) return erased;
+    }
+    return path.is_root() ? Result<void>() : table.erase(path, *entry);
+  });
+}
+
+// Unlike remove(), this never removes a directory, so the shared tree lock is sufficient.
+FlaggedResult<bool> SqlBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
+                                                 std::optional<std::string_view> replacement) {
+  if (auto valid = check_size(replacement.value_or("").size()); !valid)
+    return std::unexpected(std::move(valid.error()));
+  return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
+    if (auto same = check_row_version(table, ctx, path); !same) return std::unexpected(same.error());
+    const auto matching = lock_file_if_equal(table, path, expected);
+    if (!matching) return std::unexpected(matching.error());
+    if (!*matching) return false;
+    const Result<void> swapped = replacement
+                                     ? drop_value(table.set_content(path, **matching, *replacement, clock_.wall_ns()))
+                                     : table.erase(path, **matching);
+    if (!swapped) return std::unexpected(swapped.error());
+    return true;
+  });
+}
+
+FlaggedResult<void> SqlBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
+  if (auto valid = check_size(change.size.value_or(0)); !valid) return valid;
+  return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    const auto entry = table.find_for_update(path);
+    if (!entry) return std::unexpected(entry.error());
+    if (!*entry && change.touch) return drop_value(write_in(table, path, "", 0, WriteFlag::create));
+    if (!*entry) return fail_at(ErrorCode::not_found, path);
+    if (change.mode) return table.set_mode(path, *change.mode & kModeBits);
+    if ((*entry)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    if (!change.size) return table.set_time(path, clock_.wall_ns());
+    auto file = table.read(path);
+    if (!file) return std::unexpected(std::move(file.error()));
+    file->data.resize(*change.size);
+    return drop_value(table.set_content(path, **entry, file->data, clock_.wall_ns()));
+  });
+}
+
+FlaggedResult<void> SqlBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) {
+  return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto source = lock_entry(table, from);
+    if (!source) return std::unexpected(source.error());
+    if (source->is_dir && allowed == RenameSource::file) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
+    }
+    if (from == to) return {};
+    if (source->is_dir && to.is_within(from)) {
+      return fail(ErrorCode::invalid_operation,
+                  fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
+    }
+    if (auto cleared = clear_rename_target(table, from, *source, to); !cleared) return cleared;
+    return table.move(from, to, source->is_dir);
+  });
+}
+
+Result<WriteResult> SqlBackend::copy_in(FileTable& table, PathView from, PathView to) const {
+  const auto source = table.read(from);
+  if (!source) return std::unexpected(source.error());
+  if (from == to) return write_result(source->entry.size, source->entry);
+  if (auto valid = table.check_new(to); !valid) return std::unexpected(std::move(valid.error()));
+  if (auto parents = add_parents(table, to, kDefaultDirMode, clock_.wall_ns()); !parents) {
+    return std::unexpected(std::move(parents.error()));
+  }
+  return write_in(table, to, source->data, 0, WriteFlag::create);
+}
+
+std::vector<Result<WriteResult>> SqlBackend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  return in_transactions(ctx, items, [this](FileTable& table, const CopyItem& item) -> Result<WriteResult> {
+    return copy_in(table, item.from, item.to);
+  });
+}
+
+// SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
+Result<void> SqlBackend::sync(const Context& ctx, PathView path) {
+  if (!database_->is_embedded() || traits_.durability != Durability::atomic) return Backend::sync(ctx, path);
+  if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
+  const Result<void> synced = database_->checkpoint(ctx.deadline);
+  if (synced || synced.error().code != ErrorCode::would_block) return synced;
+  return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
+}
+
+Result<void> SqlBackend::health(Deadline deadline) {
+  if (Result<void> readable = Backend::health(deadline); !readable) return readable;
+  if (!database_->are_writes_blocked(deadline)) return {};
+  return fail(ErrorCode::read_only, "another session holds the database's write lock");
+}
+
+}  // namespace ragfs
