@@ -71,7 +71,7 @@ class MemoryQueueStore final : public QueueStore {
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
     const int64_t now_ns = Clock::system().monotonic_ns();
-    const int64_t visibility_ns = config_.visibility_timeout_secs * 1'000'000'000;
+    const int64_t visibility_ns = config_.visibility_timeout_sec * 1'000'000'000;
     if (visibility_ns > 0 && !queue->taken.empty() && queue->taken.front().since_ns <= now_ns - visibility_ns) {
       // The visibility timeout has expired. Redeliver under a new ID, so that a late acknowledgement has no effect.
       Taken overdue = std::move(queue->taken.front());

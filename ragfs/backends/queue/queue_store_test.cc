@@ -10,7 +10,7 @@
 #include <set>
 #include <thread>
 
-#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/queue_backend.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
@@ -136,7 +136,7 @@ TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
 }
 
 TEST_P(CaseA22, RedeliversAfterTheVisibilityTimeout) {
-  config_.visibility_timeout_secs = 1;
+  config_.visibility_timeout_sec = 1;
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   push(*store_, "work");
@@ -216,7 +216,7 @@ TEST_P(QueueFileTest, MalformedRowDoesNotBlockTheQueue) {
 }
 
 TEST_P(QueueFileTest, OverdueMalformedRowDoesNotBlockTheQueue) {
-  config_.visibility_timeout_secs = 1;
+  config_.visibility_timeout_sec = 1;
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});

@@ -307,7 +307,7 @@ Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue
   const auto taken =
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
           {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.heartbeat_ttl_ms),
-           std::to_string(times_.visibility_timeout_secs), random_uuid()});
+           std::to_string(times_.visibility_timeout_sec), random_uuid()});
   if (!taken) return std::unexpected(taken.error());
   if (taken->text.empty()) return std::optional<QueueMessage>();
   auto message = parse_message(taken->text.view());

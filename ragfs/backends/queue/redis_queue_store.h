@@ -32,7 +32,7 @@ class RedisQueueStore final : public QueueStore {
     int64_t heartbeat_interval_ms = 10'000;  // interval between heartbeats, each of which also runs recovery
     int64_t heartbeat_ttl_ms = 30'000;       // lifetime of the heartbeat and leader keys
     int64_t lost_reply_secs = 10;            // time after which a missing reply to take() is considered lost
-    int64_t visibility_timeout_secs = 0;     // see QueueConfig; 0 = a live consumer keeps its messages indefinitely
+    int64_t visibility_timeout_sec = 0;      // see QueueConfig; 0 = a live consumer keeps its messages indefinitely
   };
 
   RedisQueueStore(std::shared_ptr<CommandRunner> redis, std::string_view service_name, Times times);

@@ -147,7 +147,7 @@ class SqliteQueueStore final : public QueueStore {
   static Result<void> require(Connection& connection, std::string_view queue);
   // Makes the messages of ended consumers pending again. Does nothing within kRecoveryIntervalMs of its last run.
   Result<void> recover();
-  int64_t recovery_cutoff_secs() const { return Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs; }
+  int64_t recovery_cutoff_secs() const { return Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_sec; }
   // Redelivers, under a new ID, the oldest message whose visibility timeout has expired.
   Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs,
                                                    int64_t consumer);
@@ -331,13 +331,13 @@ Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& 
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& connection, std::string_view queue,
                                                                    int64_t now_secs, int64_t consumer) {
-  if (config_.visibility_timeout_secs == 0) return std::nullopt;
+  if (config_.visibility_timeout_sec == 0) return std::nullopt;
   while (true) {
     // Times are truncated to seconds, so "<=" would redeliver a message up to a second early.
     const auto overdue = run(connection,
                              "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
                              "AND processing_started_at < ? ORDER BY id LIMIT 1",
-                             {queue, now_secs - config_.visibility_timeout_secs});
+                             {queue, now_secs - config_.visibility_timeout_sec});
     if (!overdue) return std::unexpected(overdue.error());
     if (overdue->rows.empty()) return std::nullopt;
     const int64_t row = overdue->rows[0][0].number;

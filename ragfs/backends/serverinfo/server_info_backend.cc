@@ -1,4 +1,4 @@
-#include "ragfs/backends/serverinfo/server_info_file_system.h"
+#include "ragfs/backends/serverinfo/server_info_backend.h"
 
 #include <fmt/format.h>
 #include <time.h>
@@ -9,6 +9,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/byte_range.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs {
@@ -49,13 +50,13 @@ std::string time_text(int64_t wall_ns) {
 
 }  // namespace
 
-ServerInfoFileSystem::ServerInfoFileSystem(std::string version)
-    : traits_{.type = "serverinfofs", .control = true},
+ServerInfoBackend::ServerInfoBackend(std::string version)
+    : Backend(FileSystemTraits{.type = "serverinfofs", .control = true}),
       version_(std::move(version)),
       started_wall_ns_(Clock::system().wall_ns()),
       started_ns_(Clock::system().monotonic_ns()) {}
 
-Result<std::string> ServerInfoFileSystem::content(PathView path) const {
+Result<std::string> ServerInfoBackend::content(PathView path) const {
   const int64_t secs = (Clock::system().monotonic_ns() - started_ns_) / kNsPerSec;
   const std::string_view name = path.depth() == 1 ? path.name() : std::string_view{};
   if (name == "README") return std::string(kReadme);
@@ -70,59 +71,51 @@ Result<std::string> ServerInfoFileSystem::content(PathView path) const {
   return fail(ErrorCode::not_found, std::string(path.text()));
 }
 
-Result<Bytes> ServerInfoFileSystem::read(const Context& /*ctx*/, PathView path, uint64_t offset, uint64_t size) {
+Result<FileContent> ServerInfoBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   if (path.is_root()) return fail(ErrorCode::is_a_directory, "/");
   auto text = content(path);
   if (!text) return std::unexpected(std::move(text.error()));
-  return Bytes::from_string(std::move(*text)).slice(offset, size == 0 ? SIZE_MAX : size);
+  FileMeta meta{.size = text->size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
+  return FileContent{byte_range(Bytes::from_string(*std::move(text)), range.offset, range.size), std::move(meta)};
 }
 
-Result<FileContent> ServerInfoFileSystem::read_file(const Context& ctx, PathView path) {
-  auto data = read(ctx, path, 0, 0);
-  if (!data) return std::unexpected(std::move(data.error()));
-  FileMeta meta{.size = data->size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
-  return FileContent{std::move(*data), std::move(meta)};
-}
-
-Result<FileInfo> ServerInfoFileSystem::stat(const Context& /*ctx*/, PathView path) {
+Result<FileStatus> ServerInfoBackend::stat(const Context& /*ctx*/, PathView path) {
   const int64_t now_ns = Clock::system().wall_ns();
-  if (path.is_root()) return FileInfo{.name = "/", .mode = kDirMode, .mtime_ns = now_ns, .kind = FileKind::directory};
+  if (path.is_root())
+    return FileStatus{{.name = "/", .mode = kDirMode, .mtime_ns = now_ns, .kind = FileKind::directory}};
   const auto text = content(path);
   if (!text) return std::unexpected(text.error());
-  return FileInfo{.name = std::string(path.name()), .size = text->size(), .mode = kFileMode, .mtime_ns = now_ns};
+  return FileStatus{{.name = std::string(path.name()), .size = text->size(), .mode = kFileMode, .mtime_ns = now_ns}};
 }
 
-FlaggedResult<std::vector<FileInfo>> ServerInfoFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& ctx, PathView path) {
   if (!path.is_root()) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   std::vector<FileInfo> entries;
   for (const std::string_view name : kNames) {
     auto child = Path::join(path, name);
     if (!child) return std::unexpected(std::move(child.error()));
-    auto info = stat(ctx, *child);
-    if (!info) return std::unexpected(std::move(info.error()));
-    entries.push_back(std::move(*info));
+    auto status = stat(ctx, *child);
+    if (!status) return std::unexpected(std::move(status.error()));
+    entries.push_back(std::move(status->info));
   }
   return entries;
 }
 
-FlaggedResult<void> ServerInfoFileSystem::create(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-FlaggedResult<void> ServerInfoFileSystem::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
+FlaggedResult<void> ServerInfoBackend::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
   return read_only();
 }
-FlaggedResult<void> ServerInfoFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-FlaggedResult<void> ServerInfoFileSystem::remove_all(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-Result<WriteResult> ServerInfoFileSystem::write(const Context& /*ctx*/, PathView /*path*/, std::string_view /*data*/,
-                                                uint64_t /*offset*/, WriteFlag /*flag*/) {
+FlaggedResult<void> ServerInfoBackend::remove(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoBackend::remove_all(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+Result<WriteResult> ServerInfoBackend::write(const Context& /*ctx*/, PathView /*path*/, std::string_view /*data*/,
+                                             uint64_t /*offset*/, WriteFlag /*flag*/) {
   return read_only();
 }
-FlaggedResult<void> ServerInfoFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
+FlaggedResult<void> ServerInfoBackend::set_attributes(const Context& /*ctx*/, PathView /*path*/,
+                                                      const AttributeChange& /*change*/) {
   return read_only();
 }
-FlaggedResult<void> ServerInfoFileSystem::touch(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-FlaggedResult<void> ServerInfoFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
-  return read_only();
-}
-FlaggedResult<void> ServerInfoFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
+FlaggedResult<void> ServerInfoBackend::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/,
+                                              RenameSource /*allowed*/) {
   return read_only();
 }
 

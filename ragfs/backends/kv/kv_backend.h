@@ -1,4 +1,4 @@
-// KvFileSystem (kvfs): an in-memory key-value store whose keys are paths. It is meant for small shared state; use memfs
+// KvBackend (kvfs): an in-memory key-value store whose keys are paths. It is meant for small shared state; use memfs
 // for trees of files.
 //
 // A key needs no parent: if only /a/b exists, /a is an implicit directory. A key may have both a value and children. It
@@ -14,8 +14,8 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/file_system.h"
 
 namespace ragfs {
 
@@ -26,33 +26,26 @@ struct KvConfig {
   Result<void> validate() const;
 };
 
-class KvFileSystem final : public FileSystem {
+class KvBackend final : public Backend {
  public:
-  static Result<std::unique_ptr<KvFileSystem>> open(const KvConfig& config);
+  static Result<std::unique_ptr<KvBackend>> open(const KvConfig& config);
 
-  const FileSystemTraits& traits() const override { return traits_; }
-  FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  // Creates a key with an empty value, like create(). Empty directories do not exist.
+  // Creates a key with an empty value. Empty directories do not exist.
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   // Only checks the mode, because directories are implicit.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
-  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
-  Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override;
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  // Modes are fixed, so this only checks the path and the mode.
-  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
+                                       std::optional<std::string_view> replacement) override;
+  FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
-  Result<FileInfo> stat(const Context& ctx, PathView path) override;
+  Result<FileStatus> stat(const Context& ctx, PathView path) override;
   // Also moves all keys below `from`. Errors: already_exists if any key is at or below `to`.
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
 
  private:
   struct Value {
@@ -63,7 +56,7 @@ class KvFileSystem final : public FileSystem {
   };
   using Values = std::map<std::string, Value, std::less<>>;
 
-  explicit KvFileSystem(const KvConfig& config);
+  explicit KvBackend(const KvConfig& config);
   // Returns the first key below `path`, or end().
   Values::const_iterator first_below(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
   // Errors: not_found; is_a_directory if the path has children but no value.
@@ -74,7 +67,6 @@ class KvFileSystem final : public FileSystem {
   void erase(Values::const_iterator it) RAGFS_REQUIRES(lock_);
 
   const KvConfig config_;
-  const FileSystemTraits traits_;
   mutable SharedMutex lock_;
   Values values_ RAGFS_GUARDED_BY(lock_);  // by full path
   uint64_t used_bytes_ RAGFS_GUARDED_BY(lock_) = 0;

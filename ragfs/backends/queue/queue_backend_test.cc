@@ -1,11 +1,12 @@
 // Recursive operations over a mount table must not dequeue messages from a queuefs mount.
-#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/queue_backend.h"
 
 #include <gtest/gtest.h>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
@@ -14,8 +15,8 @@ namespace {
 class QueueAmongMounts : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_TRUE(mounts->mount(P("/queue"), std::shared_ptr<FileSystem>(*QueueFileSystem::open({}))));
-    ASSERT_TRUE(mounts->mount(P("/tree"), std::shared_ptr<FileSystem>(*MemFileSystem::open({}))));
+    ASSERT_TRUE(mounts->mount(P("/queue"), *as_file_system(QueueBackend::open({}))));
+    ASSERT_TRUE(mounts->mount(P("/tree"), *as_file_system(MemBackend::open({}))));
     ASSERT_TRUE(mounts->mkdir(ctx, P("/queue/jobs"), kDefaultDirMode));
     ASSERT_TRUE(mounts->write(ctx, P("/queue/jobs/enqueue"), "needle", 0, WriteFlag::none));
     ASSERT_TRUE(mounts->write(ctx, P("/tree/f"), "a needle", 0, WriteFlag::create));

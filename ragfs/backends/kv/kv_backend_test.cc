@@ -1,14 +1,15 @@
-#include "ragfs/backends/kv/kv_file_system.h"
+#include "ragfs/backends/kv/kv_backend.h"
 
 #include <gtest/gtest.h>
 
 #include <set>
+#include "tests/support/as_file_system.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
 
-class KvFileSystemTest : public ::testing::Test {
+class KvBackendTest : public ::testing::Test {
  protected:
   void put(std::string_view path, std::string_view data) {
     const auto written = fs_->write(ctx_, P(path), data, 0, WriteFlag::create);
@@ -29,10 +30,10 @@ class KvFileSystemTest : public ::testing::Test {
   }
 
   Context ctx_;
-  std::unique_ptr<KvFileSystem> fs_ = KvFileSystem::open({.capacity_bytes = 1000}).value();
+  std::unique_ptr<FileSystem> fs_ = as_file_system(KvBackend::open({.capacity_bytes = 1000})).value();
 };
 
-TEST_F(KvFileSystemTest, KeysNeedNoParents) {
+TEST_F(KvBackendTest, KeysNeedNoParents) {
   put("/a/b/c", "deep");
   put("/a", "both");
   put("/a.b", "between /a and /a/");
@@ -49,7 +50,7 @@ TEST_F(KvFileSystemTest, KeysNeedNoParents) {
   EXPECT_EQ(fs_->mkdir(ctx_, P("/m"), 0755).error().code, ErrorCode::already_exists);
 }
 
-TEST_F(KvFileSystemTest, RenameAndRemoveAllIncludeChildren) {
+TEST_F(KvBackendTest, RenameAndRemoveAllIncludeChildren) {
   put("/a", "1");
   put("/a/b", "2");
   put("/ab", "sibling");
@@ -66,7 +67,16 @@ TEST_F(KvFileSystemTest, RenameAndRemoveAllIncludeChildren) {
   EXPECT_TRUE(names("/").empty());
 }
 
-TEST_F(KvFileSystemTest, EnforcesCapacity) {
+TEST_F(KvBackendTest, ReplaceMovesOnlyValues) {
+  put("/f", "1");
+  put("/d/g", "2");
+  EXPECT_EQ(fs_->replace(ctx_, P("/d"), P("/e")).error().code, ErrorCode::invalid_operation);
+  EXPECT_EQ(fs_->replace(ctx_, P("/f"), P("/d")).error().code, ErrorCode::is_a_directory);
+  ASSERT_TRUE(fs_->replace(ctx_, P("/f"), P("/e")).has_value());
+  EXPECT_EQ(get("/e"), "1");
+}
+
+TEST_F(KvBackendTest, EnforcesCapacity) {
   put("/f", std::string(900, 'x'));
   EXPECT_EQ(fs_->write(ctx_, P("/g"), std::string(200, 'x'), 0, WriteFlag::create).error().code, ErrorCode::full);
   EXPECT_EQ(fs_->truncate(ctx_, P("/f"), uint64_t{1} << 40).error().code, ErrorCode::full);

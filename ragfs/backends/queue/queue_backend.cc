@@ -1,4 +1,4 @@
-#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/queue_backend.h"
 
 #include <fmt/format.h>
 
@@ -10,7 +10,6 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
-#include "ragfs/fs/line_search.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs {
@@ -120,35 +119,30 @@ std::string_view trimmed(std::string_view text) {
 }  // namespace
 
 Result<void> QueueConfig::validate() const {
-  if (visibility_timeout_secs < 0) {
-    return fail(ErrorCode::config, fmt::format("visibility_timeout_sec: {} is not allowed; it must be 0 or more",
-                                               visibility_timeout_secs));
+  if (visibility_timeout_sec < 0) {
+    return fail(ErrorCode::config,
+                fmt::format("visibility_timeout_sec: {} is not allowed; it must be 0 or more", visibility_timeout_sec));
   }
   if (busy_timeout_ms >= 0 && busy_timeout_ms <= INT32_MAX) return {};
   return fail(ErrorCode::config,
               fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
 }
 
-Result<std::unique_ptr<QueueFileSystem>> QueueFileSystem::open(const QueueConfig& config) {
+Result<std::unique_ptr<QueueBackend>> QueueBackend::open(const QueueConfig& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  if (config.db_path.empty()) return std::make_unique<QueueFileSystem>(make_memory_queue_store(config));
+  if (config.db_path.empty()) return std::make_unique<QueueBackend>(make_memory_queue_store(config));
   auto store = open_sqlite_queue_store(config);
   if (!store) return std::unexpected(store.error());
   // SQLite transactions are atomic even if the configuration asks for no durability.
-  return std::make_unique<QueueFileSystem>(std::move(*store), std::max(config.durability, Durability::atomic));
+  return std::make_unique<QueueBackend>(std::move(*store), std::max(config.durability, Durability::atomic));
 }
 
-QueueFileSystem::QueueFileSystem(std::unique_ptr<QueueStore> store, Durability durability)
-    : traits_{.type = "queuefs", .control = true, .durability = durability}, store_(std::move(store)) {}
+QueueBackend::QueueBackend(std::unique_ptr<QueueStore> store, Durability durability)
+    : Backend(
+          FileSystemTraits{.type = "queuefs", .control = true, .destructive_reads = true, .durability = durability}),
+      store_(std::move(store)) {}
 
-FlaggedResult<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
-  const Target target = target_of(path);
-  if (target.lacks_queue_name()) return missing_queue_name();
-  if (target.control != nullptr) return {};
-  return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
-}
-
-FlaggedResult<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   if (path.is_root()) return {};
   const Target target = target_of(path);
@@ -158,7 +152,7 @@ FlaggedResult<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path
   return store_->create(target.queue);
 }
 
-FlaggedResult<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> QueueBackend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const PathView parent = path.parent();
   if (auto fixed = check_fixed_mode(traits_, parent, mode, kDefaultDirMode); !fixed) return fixed;
   if (parent.is_root()) return {};
@@ -167,9 +161,9 @@ FlaggedResult<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, 
   return {};
 }
 
-FlaggedResult<void> QueueFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return unsupported("remove"); }
+FlaggedResult<void> QueueBackend::remove(const Context& /*ctx*/, PathView /*path*/) { return unsupported("remove"); }
 
-FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> QueueBackend::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "cannot remove root directory");
   const Target target = target_of(path);
   if (target.control != nullptr) return unsupported("remove");
@@ -179,7 +173,7 @@ FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView
   return {};
 }
 
-Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t /*offset*/, uint64_t /*size*/) {
+Result<Bytes> QueueBackend::read_control_file(const Context& ctx, PathView path) {
   const Target target = target_of(path);
   if (target.control == nullptr) return missing_control_file(target);
   if (target.queue.empty()) return missing_queue_name();
@@ -207,15 +201,15 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
   return Bytes::from_string(dump(out));
 }
 
-Result<FileContent> QueueFileSystem::read_file(const Context& ctx, PathView path) {
-  auto data = read(ctx, path, 0, 0);
+Result<FileContent> QueueBackend::read(const Context& ctx, PathView path, const ReadRange& /*range*/) {
+  auto data = read_control_file(ctx, path);
   if (!data) return std::unexpected(std::move(data.error()));
   FileMeta meta{.size = data->size(), .cacheable = false};
   return FileContent{std::move(*data), std::move(meta)};
 }
 
-Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path, std::string_view data,
-                                           uint64_t /*offset*/, WriteFlag /*flag*/) {
+Result<WriteResult> QueueBackend::write(const Context& /*ctx*/, PathView path, std::string_view data,
+                                        uint64_t /*offset*/, WriteFlag /*flag*/) {
   const Target target = target_of(path);
   if (target.control == nullptr) return missing_control_file(target);
   if (target.queue.empty()) return missing_queue_name();
@@ -234,17 +228,15 @@ Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path
   return WriteResult{.bytes = data.size(), .meta = {.cacheable = false}};
 }
 
-FlaggedResult<void> QueueFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
-  return unsupported("truncate");
+FlaggedResult<void> QueueBackend::set_attributes(const Context& /*ctx*/, PathView path, const AttributeChange& change) {
+  if (!change.touch) return unsupported(change.size ? "truncate" : "chmod");
+  const Target target = target_of(path);
+  if (target.lacks_queue_name()) return missing_queue_name();
+  if (target.control != nullptr) return {};
+  return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
 }
 
-FlaggedResult<void> QueueFileSystem::touch(const Context& ctx, PathView path) { return create(ctx, path); }
-
-FlaggedResult<void> QueueFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
-  return unsupported("chmod");
-}
-
-FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> QueueBackend::read_dir(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
   if (target.control != nullptr) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   const auto names = store_->names();
@@ -266,27 +258,23 @@ FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*
   return entries;
 }
 
-Result<FileInfo> QueueFileSystem::stat(const Context& /*ctx*/, PathView path) {
-  if (path.is_root()) return info_of("/", true, kDefaultDirMode);
+Result<FileStatus> QueueBackend::stat(const Context& /*ctx*/, PathView path) {
+  if (path.is_root()) return FileStatus{info_of("/", true, kDefaultDirMode)};
   const Target target = target_of(path);
   if (target.lacks_queue_name()) return missing_queue_name();
-  if (target.control != nullptr) return info_of(target.control->name, false, target.control->mode);
+  if (target.control != nullptr) return FileStatus{info_of(target.control->name, false, target.control->mode)};
   const auto found = store_->exists(target.queue);
   if (!found) return std::unexpected(found.error());
   if (!*found) return queue_not_found(target.queue);
-  return info_of(path.name(), true, kDefaultDirMode);
+  return FileStatus{info_of(path.name(), true, kDefaultDirMode)};
 }
 
-Result<void> QueueFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
-                                   const GrepSink& /*sink*/) {
-  if (auto valid = LinePattern::compile(options.pattern, options.case_insensitive); !valid) {
-    return std::unexpected(std::move(valid.error()));
-  }
-  return drop_value(stat(ctx, path));
-}
-
-FlaggedResult<void> QueueFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
+FlaggedResult<void> QueueBackend::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/,
+                                         RenameSource /*allowed*/) {
   return unsupported("rename");
 }
+
+// A stat() of the root would not reach the store.
+Result<void> QueueBackend::health(Deadline /*deadline*/) { return drop_value(store_->exists("ragfs-health")); }
 
 }  // namespace ragfs

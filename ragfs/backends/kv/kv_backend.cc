@@ -1,4 +1,4 @@
-#include "ragfs/backends/kv/kv_file_system.h"
+#include "ragfs/backends/kv/kv_backend.h"
 
 #include <fmt/format.h>
 
@@ -26,36 +26,36 @@ Result<void> KvConfig::validate() const {
   return fail(ErrorCode::config, "kvfs capacity_bytes is 0; it must be at least 1");
 }
 
-Result<std::unique_ptr<KvFileSystem>> KvFileSystem::open(const KvConfig& config) {
+Result<std::unique_ptr<KvBackend>> KvBackend::open(const KvConfig& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  return std::unique_ptr<KvFileSystem>(new KvFileSystem(config));
+  return std::unique_ptr<KvBackend>(new KvBackend(config));
 }
 
 // The traits have no identity, which disables caching: the data is already in memory.
-KvFileSystem::KvFileSystem(const KvConfig& config)
-    : config_(config), traits_{.type = "kvfs", .implicit_directories = true, .process_local = true} {}
+KvBackend::KvBackend(const KvConfig& config)
+    : Backend(FileSystemTraits{.type = "kvfs", .implicit_directories = true, .process_local = true}), config_(config) {}
 
-FileMeta KvFileSystem::Value::meta() const {
+FileMeta KvBackend::Value::meta() const {
   return {.size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns, .version = "", .cacheable = false};
 }
 
-FileInfo KvFileSystem::Value::info(std::string_view name) const {
+FileInfo KvBackend::Value::info(std::string_view name) const {
   return {.name = std::string(name), .size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns};
 }
 
-KvFileSystem::Values::const_iterator KvFileSystem::first_below(PathView path) const {
+KvBackend::Values::const_iterator KvBackend::first_below(PathView path) const {
   const std::string prefix = prefix_of(path);
   const auto it = values_.lower_bound(prefix);
   return it != values_.end() && it->first.starts_with(prefix) ? it : values_.end();
 }
 
-Result<KvFileSystem::Values::iterator> KvFileSystem::find(PathView path) {
+Result<KvBackend::Values::iterator> KvBackend::find(PathView path) {
   if (const auto it = values_.find(path.text()); it != values_.end()) return it;
   const bool is_dir = path.is_root() || first_below(path) != values_.end();
   return fail_at(is_dir ? ErrorCode::is_a_directory : ErrorCode::not_found, path);
 }
 
-Result<KvFileSystem::Values::iterator> KvFileSystem::put(PathView path, Bytes bytes) {
+Result<KvBackend::Values::iterator> KvBackend::put(PathView path, Bytes bytes) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   const auto it = values_.find(path.text());
   const uint64_t before = it == values_.end() ? 0 : path.text().size() + it->second.bytes.size();
@@ -68,25 +68,21 @@ Result<KvFileSystem::Values::iterator> KvFileSystem::put(PathView path, Bytes by
   return values_.insert_or_assign(std::string(path.text()), Value{std::move(bytes), Clock::system().wall_ns()}).first;
 }
 
-void KvFileSystem::erase(Values::const_iterator it) {
+void KvBackend::erase(Values::const_iterator it) {
   used_bytes_ -= it->first.size() + it->second.bytes.size();
   values_.erase(it);
 }
 
-FlaggedResult<void> KvFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> KvBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
 
-FlaggedResult<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
-  return create(ctx, path);
-}
-
-FlaggedResult<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> KvBackend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
-FlaggedResult<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvBackend::remove(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
   if (!it && it.error().code == ErrorCode::is_a_directory) return fail_at(ErrorCode::directory_not_empty, path);
@@ -95,7 +91,7 @@ FlaggedResult<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) 
   return {};
 }
 
-FlaggedResult<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvBackend::remove_all(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto exact = values_.find(path.text());
   bool found = exact != values_.end() || path.is_root();
@@ -107,26 +103,16 @@ FlaggedResult<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView pa
   return found ? Result<void>() : fail_at(ErrorCode::not_found, path);
 }
 
-Result<Bytes> KvFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  auto file = read_file(ctx, path);
-  if (!file) return std::unexpected(std::move(file.error()));
-  return byte_range(std::move(file->data), offset, size);
-}
-
-Result<FileContent> KvFileSystem::read_file(const Context& /*ctx*/, PathView path) {
+Result<FileContent> KvBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   const ForkSafeReaderLock lock(lock_);
   const auto it = find(path);
   if (!it) return std::unexpected(it.error());
-  return FileContent{(*it)->second.bytes, (*it)->second.meta()};
+  return FileContent{byte_range((*it)->second.bytes, range.offset, range.size), (*it)->second.meta()};
 }
 
-Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
-                                        WriteFlag flag) {
+Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
+                                     WriteFlag flag) {
   const bool in_place = flag == WriteFlag::append || flag == WriteFlag::none;
-  if (offset != 0 && !in_place) {
-    return fail(ErrorCode::invalid_operation,
-                fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
-  }
   const ForkSafeWriterLock lock(lock_);
   const auto found = values_.find(path.text());
   const bool present = found != values_.end();
@@ -147,47 +133,32 @@ Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, s
   return WriteResult{.bytes = data.size(), .meta = (*it)->second.meta()};
 }
 
-FlaggedResult<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                                    std::string_view replacement) {
+FlaggedResult<bool> KvBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
+                                                std::optional<std::string_view> replacement) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = values_.find(path.text());
   if (it == values_.end() || it->second.bytes.view() != expected) return false;
-  const auto stored = put(path, Bytes::copy(replacement));
-  if (!stored) return std::unexpected(stored.error());
+  if (!replacement) {
+    erase(it);
+  } else if (const auto stored = put(path, Bytes::copy(*replacement)); !stored) {
+    return std::unexpected(stored.error());
+  }
   return true;
 }
 
-FlaggedResult<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
-  const ForkSafeWriterLock lock(lock_);
-  const auto it = values_.find(path.text());
-  if (it == values_.end() || it->second.bytes.view() != expected) return false;
-  erase(it);
-  return true;
-}
-
-FlaggedResult<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
+FlaggedResult<void> KvBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
+  if (change.mode) return Backend::set_attributes(ctx, path, change);  // modes are fixed
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
+  if (!change.size) return drop_value(put(path, it ? (*it)->second.bytes : Bytes()));  // touch
   if (!it) return std::unexpected(it.error());
-  if (size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
+  if (*change.size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
   std::string content = (*it)->second.bytes.str();
-  content.resize(size);
+  content.resize(*change.size);
   return drop_value(put(path, Bytes::from_string(std::move(content))));
 }
 
-FlaggedResult<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
-  const ForkSafeWriterLock lock(lock_);
-  const auto it = values_.find(path.text());
-  return drop_value(put(path, it == values_.end() ? Bytes() : it->second.bytes));
-}
-
-FlaggedResult<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  const auto info = stat(ctx, path);
-  if (!info) return std::unexpected(info.error());
-  return check_fixed_mode(traits_, path, mode, info->mode);
-}
-
-FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> KvBackend::read_dir(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   std::vector<FileInfo> entries;
   const std::string prefix = prefix_of(path);
@@ -211,19 +182,24 @@ FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx
   return entries;
 }
 
-Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
-  if (path.is_root()) return directory_info("/");
+Result<FileStatus> KvBackend::stat(const Context& /*ctx*/, PathView path) {
+  if (path.is_root()) return FileStatus{directory_info("/")};
   const ForkSafeReaderLock lock(lock_);
   const auto it = values_.find(path.text());
-  if (it != values_.end()) return it->second.info(path.name());
+  if (it != values_.end()) return FileStatus{it->second.info(path.name())};
   if (first_below(path) == values_.end()) return fail_at(ErrorCode::not_found, path);
-  return directory_info(path.name());
+  return FileStatus{directory_info(path.name())};
 }
 
-FlaggedResult<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
+FlaggedResult<void> KvBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed) {
   const ForkSafeWriterLock lock(lock_);
   const bool has_value = values_.contains(from.text());
   if (!has_value && first_below(from) == values_.end()) return fail_at(ErrorCode::not_found, from);
+  if (allowed == RenameSource::file) {
+    if (!has_value) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
+    const auto target = find(to);
+    if (!target && target.error().code == ErrorCode::is_a_directory) return std::unexpected(target.error());
+  }
   if (from == to) return {};
   if (from.is_root() || to.is_within(from)) {
     return fail(ErrorCode::invalid_operation,
