@@ -19,7 +19,7 @@
 #include "ragfs/context.h"
 
 namespace ragfs {
-class FileSystem;
+class Backend;
 }
 
 namespace ragfs::openviking {
@@ -65,6 +65,6 @@ class GitStorage {
 std::unique_ptr<GitStorage> local_git_storage(std::string directory, PosixFiles& files = PosixFiles::system());
 // Uses the bucket and the connections of the s3fs backend `s3fs`, which must outlive the result. All keys start with
 // `key_prefix`, which ends with '/'. Defined only if feature::kS3 is built.
-std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const FileSystem& s3fs, std::string key_prefix);
+std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const Backend& s3fs, std::string key_prefix);
 
 }  // namespace ragfs::openviking

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "openviking/snapshots/git_storage.h"
-#include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/backends/s3/s3_backend.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -130,9 +130,8 @@ class S3GitStorage final : public GitStorage {
 
 }  // namespace
 
-std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const FileSystem& s3fs, std::string key_prefix) {
-  return std::make_unique<S3GitStorage>(ctx, static_cast<const s3::S3FileSystem&>(s3fs).bucket(),
-                                        std::move(key_prefix));
+std::unique_ptr<GitStorage> s3_git_storage(const Context& ctx, const Backend& s3fs, std::string key_prefix) {
+  return std::make_unique<S3GitStorage>(ctx, static_cast<const s3::S3Backend&>(s3fs).bucket(), std::move(key_prefix));
 }
 
 }  // namespace ragfs::openviking

@@ -11,6 +11,9 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <limits>
+#include <utility>
+#include <vector>
 
 #include "ragfs/clock.h"
 
@@ -37,6 +40,18 @@ struct LatencySnapshot {
       if (cumulative > rank || (cumulative == count && count != 0)) return latency_bucket_bound_ns(i);
     }
     return 0;
+  }
+  // Returns upper bounds in seconds with their cumulative counts, ending with infinity. Each becomes a Prometheus
+  // series, so only every second bound is included.
+  std::vector<std::pair<double, uint64_t>> exported_buckets() const {
+    std::vector<std::pair<double, uint64_t>> exported;
+    uint64_t cumulative = 0;
+    for (size_t i = 0; i < kLatencyBuckets; ++i) {
+      cumulative += buckets[i];
+      if (i % 2 == 0) exported.emplace_back(static_cast<double>(latency_bucket_bound_ns(i)) / 1e9, cumulative);
+    }
+    exported.emplace_back(std::numeric_limits<double>::infinity(), cumulative);
+    return exported;
   }
   LatencySnapshot& operator+=(const LatencySnapshot& other) {
     count += other.count;

@@ -5,7 +5,7 @@ import json
 import pytest
 
 import upstream
-from s3_test import KEY, SECRET, minio, moto  # noqa: F401
+from s3_servers import KEY, SECRET
 from workers import OURS, run_script
 
 
@@ -33,6 +33,6 @@ def test_s3_parameters(minio, module):
 
 
 @pytest.mark.integration
-def test_files_below_a_leading_slash_do_not_seem_to_be_gone(moto, upstream_module):
-    for module in (upstream_module, OURS):
-        run_script("workspaces_worker.py", "leading_slash", bucket(moto), module=module)
+def test_a_prefix_with_a_leading_slash_names_the_same_keys(moto, upstream_module):
+    for step, module in enumerate((upstream_module, OURS, upstream_module)):
+        run_script("workspaces_worker.py", "leading_slash", bucket(moto), str(step), module=module)

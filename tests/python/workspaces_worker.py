@@ -113,10 +113,20 @@ def s3_parameters(s3):
         client.close()
 
 
-def leading_slash(s3):
-    if OURS:
-        assert_refused("from '/old/' to 'old/'", "s3fs", **s3, prefix="/old")
-    mount("s3fs", **s3, prefix="/new" if OURS else "/old")
+def leading_slash(s3, step):
+    """Upstream runs the steps 0 and 2."""
+    old = mount("s3fs", **s3, prefix="/old")
+    if step == 0:
+        old.write("/local/d/f", b"theirs", ctx=CTX)
+    elif step == 1:
+        old.mv("/local/d", "/local/e", ctx=CTX)
+        assert [entry["name"] for entry in old.ls("/local/e")] == ["f"]
+        mount("s3fs", **s3, prefix="/new").write("/local/f", b"ours", ctx=CTX)
+        mount("s3fs", **s3, prefix="trimmed").write("/local/f", b"0.2.0", ctx=CTX)
+        assert mount("s3fs", **s3, prefix="/trimmed").read("/local/f") == b"0.2.0"
+    else:
+        assert old.read("/local/e/f") == b"theirs"
+        assert mount("s3fs", **s3, prefix="/new").read("/local/f") == b"ours"
 
 
 globals()[sys.argv[2]](*map(json.loads, sys.argv[3:]))

@@ -18,7 +18,7 @@ TEST_P(S3Coherence, ReadsAreNeverStale) {
   const auto open = [&]() -> Result<std::shared_ptr<FileSystem>> {
     s3::S3Config store = S3Server::shared().fresh_config();
     store.endpoint = proxy->endpoint();
-    return s3::S3FileSystem::open(store).value();
+    return as_file_system(s3::S3Backend::open(store)).value();
   };
   stress::StressSetting setting = stress::with_backend(stress::find_setting(GetParam()).value(), open);
   setting.mount.cached_grep = true;  // the default for configured mounts

@@ -69,7 +69,7 @@ TEST_F(S3Crash, DirectoryRenameLeavesSourceOrTargetComplete) {
 }
 
 TEST_F(S3Crash, RepeatedDirectoryRenameFinishesAfterEveryStep) {
-  config.batch_delete = false;  // also interrupts between two deletes
+  config.disable_batch_delete = true;  // also interrupts between two deletes
   std::map<std::string, std::string> all;
   bool moved = false;
   crash_at_each_step(
@@ -87,7 +87,8 @@ TEST_F(S3Crash, RepeatedDirectoryRenameFinishesAfterEveryStep) {
         }
         EXPECT_EQ(contents_below("/to"), all);
         EXPECT_EQ(kind(fs->stat(ctx, P("/from"))), "not_found");
-        EXPECT_EQ(fs->bucket().objects_below(ctx, config.prefix + "/")->size(), 4U) << "a move marker remains";
+        EXPECT_EQ(fs->backend().bucket().objects_below(ctx, config.prefix + "/")->size(), 4U)
+            << "a move marker remains";
       });
 }
 
@@ -126,7 +127,7 @@ TEST_F(S3Crash, AppendIsAtomicAndRemoveAllKeepsOtherFiles) {
       1, [&] { put("/f", "old"); },
       [&] { return fs->write(ctx, P("/f"), " and new", 0, WriteFlag::append).has_value(); },
       [&] { EXPECT_TRUE(get("/f") == "old" || get("/f") == "old and new"); });
-  config.batch_delete = false;
+  config.disable_batch_delete = true;
   crash_at_each_step(
       5,
       [&] {

@@ -40,8 +40,8 @@ TEST_F(S3Faults, RetriesTransientFailures) {
   }
   fail_first(1, {.kind = ProxyAction::Kind::cut, .after_bytes = 3}, is_get);
   EXPECT_EQ(get("/f"), "content") << "a truncated body must be retried";
-  EXPECT_GT(fs->stats().retries.load(), 10U);
-  EXPECT_GT(fs->stats().lost.load(), 0U);
+  EXPECT_GT(fs->backend().stats().retries.load(), 10U);
+  EXPECT_GT(fs->backend().stats().lost.load(), 0U);
 }
 
 TEST_F(S3Faults, PersistentFailuresKeepTheirErrorCode) {
@@ -90,7 +90,7 @@ TEST_F(S3Faults, SlowBodyCompletesOrHitsTheDeadline) {
                            : ProxyAction();
   });
   EXPECT_EQ(get("/f"), content) << "the transfer outlasts the stall timeout";
-  EXPECT_EQ(fs->stats().retries.load(), 0U);
+  EXPECT_EQ(fs->backend().stats().retries.load(), 0U);
   ctx.deadline = Deadline::in_ms(300);
   EXPECT_EQ(get("/f"), "<timeout>");
 }
@@ -149,8 +149,8 @@ TEST_F(S3Faults, RetriedConditionalWriteIsAppliedOnce) {
 // As above, but another client modifies the object before the outcome is checked.
 TEST_F(S3Faults, RetriedConditionalWriteIsRecognizedAfterLaterWrites) {
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
-  const auto append = [&](s3::S3FileSystem& to, std::string_view text) {
+  const auto second_client = open_second_client();
+  const auto append = [&](FileSystem& to, std::string_view text) {
     return kind(to.write(Context(), P("/f"), text, 0, WriteFlag::append));
   };
   const auto lose_first_put = [&] {
@@ -215,9 +215,9 @@ TEST_F(S3Faults, CorrectsClockSkew) {
   });
   (void)fs->read(ctx, P("/f"), 0, 0).has_value();
   EXPECT_TRUE(corrected);
-  EXPECT_EQ(fs->stats().clock_corrections.load(), 1U);
-  ASSERT_EQ(fs->warnings().size(), 1U);
-  EXPECT_NE(fs->warnings()[0].find("clock"), std::string::npos);
+  EXPECT_EQ(fs->backend().stats().clock_corrections.load(), 1U);
+  ASSERT_EQ(fs->backend().services().warnings().size(), 1U);
+  EXPECT_NE(fs->backend().services().warnings()[0].find("clock"), std::string::npos);
 }
 
 TEST_F(S3Faults, ReloadsRenewedProfileCredentials) {
@@ -241,7 +241,7 @@ TEST_F(S3Faults, ReloadsRenewedProfileCredentials) {
     return old->exchange(false) ? ProxyAction::status(400, error_body("ExpiredToken")) : ProxyAction();
   });
   EXPECT_EQ(kind(fs->read_dir(ctx, P("/"))), "ok");
-  EXPECT_EQ(fs->stats().credential_refreshes.load(), 1U);
+  EXPECT_EQ(fs->backend().stats().credential_refreshes.load(), 1U);
   ::unsetenv("AWS_SHARED_CREDENTIALS_FILE");
 }
 
@@ -276,7 +276,7 @@ TEST_F(S3Faults, MultipartCopyRestartsWhenTheSourceIsReplaced) {
   config.copy_part_bytes = 5 << 20;
   config.max_single_copy_bytes = 5 << 20;
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  const auto second_client = open_second_client();
   const std::string old(11 << 20, 'o');
   for (const std::string& replacement : {std::string(12 << 20, 'n'), std::string("small")}) {
     put("/large", old);
@@ -331,7 +331,7 @@ TEST_F(S3Faults, IgnoresTheResponseToAnInterruptedRequest) {
 }
 
 TEST_F(S3Faults, MultipartCopyKeepsTheContentType) {
-  config.detect_content_type = true;
+  config.auto_detect_content_type = true;
   config.max_single_copy_bytes = 5 << 20;
   open();
   put("/large.json", std::string(6 << 20, ' '));
@@ -375,7 +375,7 @@ TEST_F(S3Faults, FailedRenameLosesNothing) {
 TEST_F(S3Faults, FailedRenameKeepsCopiesThatAnotherClientReliesOn) {
   config.max_parallel = 1;
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  const auto second_client = open_second_client();
   for (const char* path : {"/from/a", "/from/b"}) put(path, path);
   proxy.set_handler([&](const ProxyRequest& request) {
     if (request.method != "PUT" || !request.target.ends_with("/to/b")) return ProxyAction();
@@ -407,7 +407,7 @@ TEST_F(S3Faults, DirectoryRenameDeletesTheEmptyObjectOfTheSameName) {
 // Regression test: a rename deleted source files that another client wrote after they were copied.
 TEST_F(S3Faults, RenameKeepsConcurrentWrites) {
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  const auto second_client = open_second_client();
   for (const char* path : {"/d/x", "/d/y", "/d/sub/z"}) put(path, "old");
   for (const char* path : {"/d/empty", "/d/sub2"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
   proxy.set_handler([&, written = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& request) {
@@ -438,9 +438,9 @@ class S3ConditionalDelete : public S3Faults {
 };
 
 TEST_F(S3ConditionalDelete, RenameDeletesConditionally) {
-  config.batch_delete = false;
+  config.disable_batch_delete = true;
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  const auto second_client = open_second_client();
   for (const char* path : {"/d/x", "/d/y"}) put(path, "old");
   proxy.set_handler([&](const ProxyRequest& request) {
     if (request.method == "DELETE" && request.target.ends_with("/d/x")) {
@@ -451,7 +451,7 @@ TEST_F(S3ConditionalDelete, RenameDeletesConditionally) {
   EXPECT_EQ(kind(fs->rename(ctx, P("/d"), P("/e"))), "io");
   EXPECT_EQ(get("/d/x") + get("/d/y"), "new<not_found>");
   // Some stores reject a batch that contains conditions.
-  config.batch_delete = true;
+  config.disable_batch_delete = false;
   open();
   std::atomic<int> conditional = 0;
   proxy.set_handler([&](const ProxyRequest& request) {
@@ -468,7 +468,7 @@ TEST_F(S3ConditionalDelete, RenameDeletesConditionally) {
 TEST_F(S3Faults, FailedRenameRemovesOnlyItsOwnCopies) {
   config.max_parallel = 1;
   open();
-  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
+  const auto second_client = open_second_client();
   for (const char* path : {"/from", "/from/sub", "/to"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
   for (const char* path : {"/from/a", "/from/b"}) put(path, "ours");
   for (const bool concurrent_write : {false, true}) {

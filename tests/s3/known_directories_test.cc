@@ -110,7 +110,7 @@ TEST_F(S3KnownDirectories, ObeyTheRulesForOutsideChanges) {
 }
 
 TEST_F(S3KnownDirectories, AreNotLearnedFromAMkdirWithoutAMarker) {
-  config.markers = s3::MarkerMode::none;
+  config.directory_marker_mode = "none";
   mount.has_markers = false;
   ours = open_node();
   EXPECT_EQ(mkdir("/d"), "ok");

@@ -22,7 +22,7 @@ TEST_F(S3Layout, KeysMatchUpstream) {
 
 // Some stores ignore encoding-type=url.
 TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
-  config.encoded_chars = "";
+  config.normalize_encoding_chars = "";
   open();
   proxy.set_handler([&](const ProxyRequest&) {
     return ProxyAction::status(
@@ -36,9 +36,9 @@ TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
 
 using CaseA07 = S3Layout;
 TEST_F(CaseA07, DirectoriesExistWithoutMarkers) {
-  for (const s3::MarkerMode markers : {s3::MarkerMode::none, s3::MarkerMode::empty}) {
+  for (const std::string_view markers : {"none", "empty"}) {
     config.prefix += "x";
-    config.markers = markers;
+    config.directory_marker_mode = markers;
     open();
     server.put_objects({{key("a/b/c.md"), "x"}});
     EXPECT_TRUE(fs->stat(ctx, P("/a"))->is_dir());
@@ -49,7 +49,7 @@ TEST_F(CaseA07, DirectoriesExistWithoutMarkers) {
     ASSERT_EQ(kind(fs->remove(ctx, P("/a/b/c.md"))), "ok");
     ASSERT_EQ(kind(fs->remove(ctx, P("/a/b/d.md"))), "ok");
     EXPECT_EQ(kind(fs->mkdir(ctx, P("/m"), 0755)), "ok");
-    EXPECT_EQ(kind(fs->stat(ctx, P("/m"))), markers == s3::MarkerMode::none ? "not_found" : "ok");
+    EXPECT_EQ(kind(fs->stat(ctx, P("/m"))), markers == "none" ? "not_found" : "ok");
   }
 }
 
@@ -218,7 +218,7 @@ TEST_F(S3Layout, SupportsVirtualHostedStyle) {
 }
 
 TEST_F(S3Layout, DeletesIndividuallyWithoutBatchDelete) {
-  config.batch_delete = false;
+  config.disable_batch_delete = true;
   open();
   for (int i = 0; i < 30; ++i) put("/d/f" + std::to_string(i), "x");
   std::atomic<bool> batch{false};
@@ -232,7 +232,7 @@ TEST_F(S3Layout, DeletesIndividuallyWithoutBatchDelete) {
 }
 
 TEST_F(S3Layout, DetectsContentTypeFromTheExtension) {
-  config.detect_content_type = true;
+  config.auto_detect_content_type = true;
   open();
   std::string type;
   proxy.set_handler([&](const ProxyRequest& request) {

@@ -129,7 +129,7 @@ TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
   const std::string cache =
       "      scan_requests_per_minute: 0\n"
       "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
-      (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
+      (dir_ / "cache") + "]}}\n";
   std::filesystem::create_directories(dir_ / "cache");
   start(mount("/s3", config.prefix), cache);
   std::vector<std::string> paths;
@@ -178,7 +178,7 @@ TEST_F(S3Mounts, MetricsCountRequests) {
   EXPECT_EQ(instance_->fs().read_dir(ctx, P("/s3"))->size(), 2U);
   EXPECT_EQ(kind(instance_->fs().remove(ctx, P("/s3/g.md"))), "ok");
   MetricsPage page;
-  add_s3_metrics(page, instance_->backends());
+  add_backend_metrics(page, instance_->backends());
   const std::string text = page.text();
   for (const char* line :
        {"ragfs_s3_requests_total{mount=\"/s3\",kind=\"put\"} 2", "ragfs_s3_retries_total{mount=\"/s3\"} 1",
@@ -191,35 +191,23 @@ TEST_F(S3Mounts, MetricsCountRequests) {
   EXPECT_EQ(text.find("/memory"), std::string::npos);
 }
 
-TEST_F(S3Mounts, NestedPrefixesShareTheirFilesAndTheirCache) {
-  start(mount("/outer", config.prefix) + mount("/inner", config.prefix + "/team/one"), "      provider: embedded\n");
-  write("/outer/team/one/f.md", "first");
-  EXPECT_EQ(read("/inner/f.md"), "first");
-  write("/inner/f.md", "second");
-  EXPECT_EQ(read("/outer/team/one/f.md"), "second") << "both paths share one cache key";
-  EXPECT_EQ(kind(instance_->fs().remove_all(ctx, P("/outer/team"))), "ok");
-  EXPECT_EQ(read("/inner/f.md"), "<not_found>");
+TEST_F(S3Mounts, NestedPrefixesOfOneConfigurationAreRejected) {
+  const std::string mounts = mount("/outer", config.prefix) + mount("/inner", config.prefix + "/team/one");
+  const auto parsed = parse_config("storage:\n  agfs:\n    mounts:\n" + mounts, "t.yaml");
+  ASSERT_FALSE(parsed);
+  EXPECT_TRUE(parsed.error().message.contains("overlaps")) << parsed.error().message;
 }
 
 // Regression test: these mounts shared cache keys, although a name with '+' has another object in each of them.
 TEST_F(S3Mounts, MountsWithDifferentKeyEncodingsDoNotShareEntries) {
-  struct Second {
-    std::string directory;  // of the first mount; also the rest of the second mount's prefix
-    std::string encoded;
-  };
-  for (const auto& [directory, encoded] : {Second{"", ""}, Second{"/in", "#"}, Second{"/c++", "+"}}) {
-    SCOPED_TRACE(directory);
-    start(mount("/one", config.prefix, "+") + mount("/two", config.prefix + directory, encoded),
-          "      provider: embedded\n");
-    write("/one" + directory + "/a+b", "first mount");
-    EXPECT_EQ(read("/two/a+b"), "<not_found>");
-    write("/two/a+b", "second mount");
-    EXPECT_EQ(read("/one" + directory + "/a+b"), "first mount");
-    if (encoded == "+") continue;
-    for (const std::string data : {"old", "new"}) {
-      write("/one" + directory + "/plain", data);
-      EXPECT_EQ(read("/two/plain"), data) << "both mounts have this object";
-    }
+  start(mount("/one", config.prefix, "+") + mount("/two", config.prefix, ""), "      provider: embedded\n");
+  write("/one/a+b", "first mount");
+  EXPECT_EQ(read("/two/a+b"), "<not_found>");
+  write("/two/a+b", "second mount");
+  EXPECT_EQ(read("/one/a+b"), "first mount");
+  for (const std::string data : {"old", "new"}) {
+    write("/one/plain", data);
+    EXPECT_EQ(read("/two/plain"), data) << "both mounts have this object";
   }
 }
 

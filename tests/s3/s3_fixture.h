@@ -11,9 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/backends/s3/s3_backend.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::s3_test {
 
@@ -36,7 +37,7 @@ class S3Test : public ::testing::Test {
   }
   // Opens or reopens `fs` with the current `config`.
   void open() {
-    auto opened = s3::S3FileSystem::open(config);
+    auto opened = as_file_system(s3::S3Backend::open(config));
     ASSERT_TRUE(opened) << opened.error().text();
     fs = *std::move(opened);
   }
@@ -58,10 +59,10 @@ class S3Test : public ::testing::Test {
     return found;
   }
   // Opens a second client of the same files that bypasses the proxy.
-  std::unique_ptr<s3::S3FileSystem> open_second_client() const {
+  std::unique_ptr<FileSystemOf<s3::S3Backend>> open_second_client() const {
     s3::S3Config direct = config;
     direct.endpoint = server.endpoint();
-    return s3::S3FileSystem::open(direct).value();
+    return as_file_system(s3::S3Backend::open(direct)).value();
   }
   // Returns the number of requests that `operation` sends.
   template <typename Operation>
@@ -74,7 +75,7 @@ class S3Test : public ::testing::Test {
   const S3Server& server;
   s3::S3Config config;
   proxy_test::HttpProxy proxy;
-  std::unique_ptr<s3::S3FileSystem> fs;
+  std::unique_ptr<FileSystemOf<s3::S3Backend>> fs;
   Context ctx;
 };
 

@@ -42,7 +42,8 @@ class S3TwoNodes : public S3Test {
     CoherenceConfig coherence;
     coherence.guard.operation_timeout_ms = 10'000;
     auto domain = std::make_shared<CoherenceDomain>(coherence, make_provider(), clock);
-    return std::make_unique<CachedFileSystem>(s3::S3FileSystem::open(config).value(), std::move(domain), mount);
+    return std::make_unique<CachedFileSystem>(as_file_system(s3::S3Backend::open(config)).value(), std::move(domain),
+                                              mount);
   }
   void write(FileSystem& node, std::string_view path) {
     EXPECT_EQ(kind(node.write(ctx, P(path), "x", 0, WriteFlag::create)), "ok") << path;

@@ -17,7 +17,7 @@ class S3WarmRequests : public S3Test {
     CachedMountConfig mount;
     mount.cached_grep = true;  // the default for configured mounts
     cached = std::make_unique<CachedFileSystem>(
-        s3::S3FileSystem::open(config).value(),
+        as_file_system(s3::S3Backend::open(config)).value(),
         std::make_shared<CoherenceDomain>(coherence, std::make_shared<ScriptedProvider>()), mount);
   }
 

@@ -61,11 +61,15 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
   if (absent || response->is_stored_directory()) return std::nullopt;
-  if (response->status == 416)
-    return Content{.meta = meta_from(response->http, 0, config())};  // the range is past the end
+  if (response->status == 416) return Content{.meta = {.exact = false}};  // the range is past the end
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
   Content content;
   content.meta = meta_from(response->http, response->http.body.size(), config());
+  if (std::string_view total = response->http.header("content-range"); !total.empty() || response->status == 206) {
+    total.remove_prefix(total.rfind('/') + 1);  // "bytes FIRST-LAST/SIZE", where SIZE may be "*"
+    content.meta.exact =
+        std::from_chars(total.data(), total.data() + total.size(), content.meta.size).ec == std::errc();
+  }
   content.data = Bytes::from_string(std::move(response->http.body));
   return content;
 }

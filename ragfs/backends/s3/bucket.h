@@ -37,7 +37,7 @@ struct ObjectMeta {
   int64_t mtime_ns = 0;
   std::string etag;
   std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if another program wrote it
-  bool exact = true;      // false if mtime_ns was not read back from the store and is an estimate
+  bool exact = true;      // false if the store has not reported mtime_ns or size, so that they are estimates
   FileMeta file_meta() const;
 
   std::string key = {};                    // set by the lookup of a path (key_lookup.h)
@@ -83,7 +83,7 @@ class Bucket {
   Result<std::optional<ObjectMeta>> parse_head(Result<S3Response> response) const;
   struct Content {
     Bytes data;
-    ObjectMeta meta;
+    ObjectMeta meta;  // of the whole object, also for a range
   };
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
   Result<ListingPage> parse_list(Result<S3Response> response) const;

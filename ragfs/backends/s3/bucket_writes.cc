@@ -376,8 +376,8 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   std::vector<FailedKey> failed_keys;
   const bool needs_single_conditions =
       only_unchanged && !group->excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
-  const bool in_batches =
-      config().batch_delete && !needs_single_conditions && !endpoint_->features.lacks(StoreFeature::batch_delete);
+  const bool in_batches = !config().disable_batch_delete && !needs_single_conditions &&
+                          !endpoint_->features.lacks(StoreFeature::batch_delete);
   Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
     // If the batch had ETag conditions, the store may still support batches without them.

@@ -16,12 +16,6 @@ bool is_escape(std::string_view text, size_t at) {
   return text[at] == '!' && at + 2 < text.size() && from_hex(text.substr(at + 1, 2)).has_value();
 }
 
-std::string_view without_slashes(std::string_view text) {
-  while (text.starts_with('/')) text.remove_prefix(1);
-  while (text.ends_with('/')) text.remove_suffix(1);
-  return text;
-}
-
 // Replaces each `mark` that is followed by two hex digits with that byte.
 std::string unescaped(std::string_view text, char mark) {
   std::string out;
@@ -68,7 +62,7 @@ std::string unreadable_name(std::string_view key) {
 }
 
 KeyCodec::KeyCodec(std::string_view prefix, std::string_view encoded_chars) : encodes_(!encoded_chars.empty()) {
-  if (const std::string_view trimmed = without_slashes(prefix); !trimmed.empty()) base_ = std::string(trimmed) + "/";
+  if (!prefix.empty()) base_ = std::string(prefix.substr(0, prefix.find_last_not_of('/') + 1)) + "/";
   for (const char c : encoded_chars) encoded_[static_cast<unsigned char>(c)] = true;
   // XML 1.0 allows only tab, line feed and carriage return below 0x20, and parsers turn the last into a line feed.
   for (unsigned byte = 1; byte < 0x20; ++byte) encoded_[byte] = byte != '\t' && byte != '\n';

@@ -46,11 +46,14 @@ class KeyCodec {
  public:
   KeyCodec(std::string_view prefix, std::string_view encoded_chars);
 
-  // The common prefix of all keys of this mount: "" or "prefix/".
+  // The common prefix of all keys of this mount: "" or "prefix/". As in upstream, a leading slash is kept.
   const std::string& base() const { return base_; }
   // Errors: invalid_path if the key exceeds kMaxKeyBytes, or if a name is reserved or could be read as "..";
   // permission_denied for an unreadable_name().
   Result<std::string> file_key(PathView path) const;
+  // Whether `path` can be a file: it has a key and is not the root.
+  bool has_file_key(PathView path) const { return !path.is_root() && file_key(path); }
+  std::string epoch_key() const { return base_ + std::string(kEpochRecordName); }
   // The prefix of the keys below a directory; base() for the root. It is empty or ends with '/'.
   Result<std::string> directory_key(PathView path) const;
   // Decodes one key component. Returns nullopt if no path maps to it, as for "", "." and "..".

@@ -8,6 +8,8 @@ namespace {
 TEST(KeyCodec, MatchesUpstreamEncoding) {
   const KeyCodec codec("team/", "?#%+@");
   EXPECT_EQ(codec.base(), "team/");
+  EXPECT_EQ(KeyCodec("/team//", "").base(), "/team/");
+  EXPECT_EQ(KeyCodec("/", "").base(), "/");
   EXPECT_EQ(*codec.file_key(PathView::from_normal("/a b/c+d?#%@.md")), "team/a b/c!2Bd!3F!23!25!40.md");
   EXPECT_EQ(*codec.directory_key(PathView::from_normal("/a")), "team/a/");
   EXPECT_EQ(*codec.directory_key(PathView()), "team/");

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/base/random.h"
 
@@ -88,6 +87,24 @@ Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, co
                         fmt::format("the S3 store would hide the directory {}, because it keeps versions of a deleted "
                                     "file of that name; delete those versions, or use another name",
                                     key.substr(key.rfind('/') + 1)));
+}
+
+Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx) {
+  Endpoint& endpoint = bucket.endpoint();
+  const std::string& base = endpoint.key_base;
+  const auto is_rejected = [](const auto& result) { return !result && result.error().code == ErrorCode::invalid_path; };
+  for (const std::string& prefix : {base, base.substr(std::min(base.find_first_not_of('/'), base.size()))}) {
+    const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
+    if (found && !found->empty()) return found->front().key.starts_with(base);
+    if (prefix == base && (is_denied(found) || is_rejected(found))) return false;
+    if (!found && !is_denied(found)) return std::unexpected(found.error());
+  }
+  if (endpoint.features.is_aws) return true;
+  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  std::atomic<Answer> known{Answer::unknown};
+  const Result<bool> kept = keeps_key(endpoint, *group, known, base, "");
+  return is_denied(kept) || is_rejected(kept) ? Result<bool>(false) : kept;
 }
 
 }  // namespace ragfs::s3

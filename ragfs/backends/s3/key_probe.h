@@ -9,7 +9,7 @@
 
 #include <string>
 
-#include "ragfs/backends/s3/request_group.h"
+#include "ragfs/backends/s3/bucket.h"
 
 namespace ragfs::s3 {
 
@@ -21,5 +21,10 @@ Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3
 Result<void> check_store_names(Endpoint& endpoint, const Context& ctx, const std::string& key);
 // With versioning, MinIO lists no keys below the deleted file `key`, as long as it has old versions.
 Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, const std::string& key);
+
+// Whether a mount whose prefix starts with a slash must keep it in its keys, as upstream does. It must not if the store
+// removes or rejects the slash, or if only the prefix without it has objects, which is where RAGFS 0.2.0 put them.
+// Errors: those of the requests. A guess could hide the mount's files.
+Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx);
 
 }  // namespace ragfs::s3

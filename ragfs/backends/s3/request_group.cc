@@ -99,7 +99,7 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
       credentials(std::move(source)),
       sessions(std::move(limits), static_cast<size_t>(settings.max_calls)) {
   std::string_view rest = config.endpoint;
-  std::string scheme = config.disable_tls ? "http://" : "https://";
+  std::string scheme = config.disable_ssl ? "http://" : "https://";
   if (const size_t at = rest.find("://"); at != std::string_view::npos) {
     scheme = rest.substr(0, at + 3);
     rest.remove_prefix(at + 3);

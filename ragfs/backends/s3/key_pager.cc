@@ -1,11 +1,8 @@
-// S3FileSystem as a KeyLister.
-//
-// Each page is a new listing with "start-after". A continuation token would not do: MinIO may answer it from a snapshot
-// that is as old as the first page.
+#include "ragfs/backends/s3/key_pager.h"
+
 #include <algorithm>
 
 #include "ragfs/backends/s3/hierarchy.h"
-#include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/hash.h"
 
 namespace ragfs::s3 {
@@ -37,13 +34,13 @@ ListedKey describe_key(const KeyCodec& codec, const ListedObject& object) {
 
 }  // namespace
 
-Result<std::string> S3FileSystem::key_of(PathView path) const {
+Result<std::string> KeyPager::key_of(PathView path) const {
   Result<std::string> key = codec_.file_key(path);
   if (key) key->erase(0, codec_.base().size());
   return key;
 }
 
-Result<KeyPage> S3FileSystem::list_keys(const Context& ctx, const std::string& after) {
+Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after) {
   const std::string& base = codec_.base();
   const std::string start = base + after;
   S3Request request = Bucket::list_request(base, /*by_directory=*/false);
@@ -61,7 +58,7 @@ Result<KeyPage> S3FileSystem::list_keys(const Context& ctx, const std::string& a
     if (objects.empty()) return fail(ErrorCode::not_supported, "s3 listing: the store returned no key after " + start);
     page.next_after = objects.back().key.substr(base.size());
   }
-  const std::string epoch_record = epoch_key();
+  const std::string epoch_record = codec_.epoch_key();
   for (const ListedObject& object : objects) {
     if (object.key != epoch_record) page.keys.push_back(describe_key(codec_, object));
   }

@@ -1,14 +1,14 @@
-// S3FileSystem: the epoch record. Its version is its ETag. No two records are equal, so an ETag never returns.
+#include "ragfs/backends/s3/epoch_object.h"
+
 #include <fmt/format.h>
 
 #include "ragfs/backends/s3/condition_probe.h"
-#include "ragfs/backends/s3/s3_file_system.h"
 
 namespace ragfs::s3 {
 
-Result<StoredEpoch> S3FileSystem::read_epoch(Deadline deadline) {
+Result<StoredEpoch> EpochObject::read_epoch(Deadline deadline) {
   const Context ctx{.deadline = deadline};
-  const auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(epoch_key(), 0, 0)));
+  const auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(codec_.epoch_key(), 0, 0)));
   if (!content) return std::unexpected(content.error());
   if (!*content) return StoredEpoch();
   // An empty version would mean that the record is missing. Without an ETag, it can be read but never replaced.
@@ -16,16 +16,16 @@ Result<StoredEpoch> S3FileSystem::read_epoch(Deadline deadline) {
   return StoredEpoch{(*content)->data.str(), etag.empty() ? "unknown" : etag};
 }
 
-Result<bool> S3FileSystem::swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) {
+Result<bool> EpochObject::swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) {
   const Context ctx{.deadline = deadline};
   const Result<bool> supported = supports_put_conditions(bucket_, ctx);
   if (!supported) return std::unexpected(supported.error());
   if (!*supported) {
     return fail(ErrorCode::not_supported,
-                fmt::format("s3 PUT {}: the store does not enforce conditional writes", epoch_key()));
+                fmt::format("s3 PUT {}: the store does not enforce conditional writes", codec_.epoch_key()));
   }
   TrackedCall call{ctx};
-  const Bucket::PutResult written = bucket_.put(call, epoch_key(), bytes,
+  const Bucket::PutResult written = bucket_.put(call, codec_.epoch_key(), bytes,
                                                 {.only_new = version.empty(),
                                                  .only_if_etag = std::string(version),
                                                  .content_type = "text/plain",
@@ -35,7 +35,7 @@ Result<bool> S3FileSystem::swap_epoch(std::string_view version, std::string_view
   return std::unexpected(written.error());
 }
 
-std::string S3FileSystem::find_enclosing_tree(Deadline deadline) {
+std::string EpochObject::find_enclosing_tree(Deadline deadline) {
   const std::string& base = codec_.base();
   std::vector<std::string> prefixes;
   for (size_t size = 0; size < base.size(); ++size) {
