@@ -10,8 +10,9 @@ import pytest
 from deployed import PERMISSION_DENIED, errors, ragfs, read_files, succeeds
 from ragfs_server import Server
 from s3_deployed import DENIED, Request, cli, endpoint, module_calls, objects_below, put_objects, send, use_keys
-from s3_stores_test import below, seaweedfs, without  # noqa: F401: seaweedfs is a fixture
-from s3_test import KMS_KEY, minio  # noqa: F401: minio is a fixture
+from s3_stores_test import below, seaweedfs, without  # noqa: F401 (seaweedfs is a fixture)
+from s3_servers import KMS_KEY
+from support import FULL
 
 pytestmark = pytest.mark.integration
 
@@ -84,8 +85,17 @@ def test_versioning_at_seaweedfs(seaweedfs, tmp_path):
     check_versioned_bucket(seaweedfs, tmp_path)
 
 
+@pytest.mark.parametrize("kind", ["minio", "seaweedfs"])
+def test_leading_slash_at_a_store_that_does_not_keep_it(kind, request, tmp_path):
+    store = request.getfixturevalue(kind)
+    succeeds(*cli(tmp_path, store, "/p"), "write", "-p", "/local/d/f", "text")
+    succeeds(*cli(tmp_path, store, "/p"), "mv", "/local/d", "/local/e")
+    assert "/local/e/f" in succeeds(*cli(tmp_path, store, "/p"), "grep", "text", "/local")
+    assert objects_below(store, "p/")["e/f"] == "text"
+
+
 def test_parallel_moves_stay_within_the_descriptor_limit(minio):
-    moves, limit = 16, 256  # without a bound, each move takes 18 descriptors
+    moves, limit = (64, 1024) if FULL else (16, 256)  # without a bound, each move takes 18 descriptors
     files = {f"{move}/{i}": "x" for move in range(moves) for i in range(16)}
     put_objects(minio, below("p/from", files))
     copying, all_copying, open_files = set(), threading.Event(), []
@@ -101,7 +111,8 @@ def test_parallel_moves_stay_within_the_descriptor_limit(minio):
 
     with endpoint(store) as url:
         mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
-        with Server(mounts=mount, server="worker_threads: 32", prefix=["prlimit", f"--nofile={limit}"]) as served:
+        with Server(mounts=mount, server=f"worker_threads: {2 * moves}",
+                    prefix=["prlimit", f"--nofile={limit}"]) as served:
             def move(i: int) -> int:
                 return served.json("POST", f"/api/v1/rename?path=/s3/from/{i}", {"newPath": f"/s3/to/{i}"})[0]
 
