@@ -29,6 +29,10 @@ class NearTierTest : public WatchedFixture {
     open_watched_over(std::move(config), std::move(mount), 60'000, clock);
     put_in_backend("/d/f", "old");
   }
+  double near_objects() const {
+    const std::vector<ProviderMetric> metrics = near->metrics();
+    return std::ranges::find(metrics, "dram_objects", &ProviderMetric::name)->value;
+  }
   uint64_t near_count(NearCounter counter) const { return domain->near()->read(counter); }
   // Returns the number of provider calls that `action` makes.
   template <typename Action>
@@ -69,7 +73,7 @@ TEST_F(NearTierTest, CopiesProviderHits) {
   EXPECT_EQ(read("/d/f"), "old");
   domain->near()->clear();
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
-  EXPECT_EQ(near_count(NearCounter::copies), 1U);
+  EXPECT_EQ(near_objects(), 1);
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
 }
 
@@ -154,8 +158,8 @@ TEST_F(NearTierTest, NewEpochClearsIt) {
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/f", "changed past the cache");
   EXPECT_EQ(read("/d/f"), "old");
-  ASSERT_TRUE(domain->new_epoch());
-  EXPECT_EQ(near_count(NearCounter::clears), 1U);
+  ASSERT_TRUE(domain->flush());
+  EXPECT_EQ(near_objects(), 0);
   EXPECT_EQ(read("/d/f"), "changed past the cache");
 }
 
@@ -225,7 +229,7 @@ TEST_F(NearTierTest, SkipsSharedBackends) {
   open_watched_over({}, mount);
   EXPECT_EQ(read("/d/f"), "old");
   (void)read("/d/f");
-  EXPECT_EQ(near_count(NearCounter::puts) + near_count(NearCounter::copies), 0U);
+  EXPECT_EQ(near_objects(), 0);
 }
 
 TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
@@ -254,7 +258,6 @@ TEST_F(NearTierTest, ReportsMetrics) {
   };
   EXPECT_EQ(value("near_hits_total"), 1);
   EXPECT_EQ(value("near_misses_total"), 1);
-  EXPECT_EQ(value("near_puts_total"), 1);
   EXPECT_EQ(value("near_objects"), 1);
   EXPECT_GT(value("near_bytes"), 0);
   EXPECT_GE(value("near_evictions_total"), 0);

@@ -73,9 +73,6 @@ TEST_F(NonBlocking, KeepsHittingAfterAChecksumSample) {
 }
 
 TEST_F(NonBlocking, DropsACorruptEntry) {
-  CoherenceConfig config;
-  config.verify_dram = VerifyDram::always;
-  open_embedded({}, config);
   put_in_backend("/a.md", "hello");
   warm_up("/a.md");
   {
@@ -83,7 +80,9 @@ TEST_F(NonBlocking, DropsACorruptEntry) {
     ASSERT_TRUE(data);
     const_cast<char*>(data->data())[1] = 'a';  // simulates memory corruption
   }
-  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
+  for (int hits = 1; read_nonblocking("/a.md") != "(nothing)"; ++hits) {
+    ASSERT_LT(hits, 1'024) << "one hit in 1,024 is verified";
+  }
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(read("/a.md"), "hello");
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U) << "it was dropped";

@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -33,10 +32,9 @@ class DiskServer(Server):
 
     def __init__(self, directory, server="tokens_env: TOKENS"):
         self.directory = str(directory)
-        disk = (f"directories: ['{directory}'], capacity_bytes: 64MiB, bucket_bytes: 1MiB, min_free_bytes: 0, "
-                "admission: all, flush_ms: 1")
+        disk = f"directories: ['{directory}'], capacity_bytes: 64MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
         super().__init__(server, ["--durability", "none"], {"TOKENS": TOKENS},
-                         f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, shards: 1, disk: {{{disk}}}}}}}")
+                         f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, disk: {{{disk}}}}}}}")
         assert self.url, self.start_error
 
     def disk(self, *arguments):
@@ -144,36 +142,6 @@ def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
     with DiskServer(disk):
         in_use = ragfs("-c", config, "doctor")
     assert in_use.returncode == 0 and "in use by another process" in in_use.stdout, in_use.stdout
-
-
-# Creates and closes a cache through the C interface of the provider library. Arguments: the library, its parameters.
-OPEN_LIBRARY = """
-import sys
-from ctypes import *
-class Slice(Structure):
-    _fields_ = [("data", c_char_p), ("size", c_size_t)]
-library, libc = CDLL(sys.argv[1]), CDLL(None)
-library.openviking_cache_provider_v1.restype = POINTER(c_size_t)
-api = library.openviking_cache_provider_v1()
-host = (c_void_p * 4)(api[0] & 0xffffffff, 32, cast(libc.malloc, c_void_p), cast(libc.free, c_void_p))
-provider, error, parameters = c_void_p(), Slice(), sys.argv[2].encode()
-create = CFUNCTYPE(c_int32, c_void_p, Slice, c_void_p, c_void_p)(api[2])
-assert create(host, Slice(parameters, len(parameters)), byref(provider), byref(error)) == 0
-assert CFUNCTYPE(c_int32, c_void_p, c_void_p)(api[4])(provider, byref(error)) == 0
-"""
-
-
-@pytest.mark.integration
-@needs_root
-def test_provider_library_detects_an_unmounted_disk():
-    with LoopDisk("ext4") as disk:
-        parameters = json.dumps({"embedded": {"disk": {"directories": [str(disk.path)]}}})
-        command = [sys.executable, "-c", OPEN_LIBRARY, BUILD / "libragfs_openviking.so", parameters]
-        run(command)
-        assert (disk.path / "OWNER").exists()
-        run(["umount", disk.path])
-        run(command)
-        assert list(disk.path.iterdir()) == []
 
 
 @pytest.mark.integration

@@ -55,7 +55,7 @@ def test_reports_unreachable_provider(redis):
     with Server(cache=cache) as server:
         assert server.url, server.start_error
         server.request("PUT", "/api/v1/files?path=/local/a", b"x")
-        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")  # noqa: E731
+        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")
         read()
         assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
         redis.kill()
@@ -69,7 +69,7 @@ def test_reports_full_redis(redis):
     cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
     with Server(cache=cache) as server:
         (server.data / "a").write_bytes(b"x")
-        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2] == b"x"  # noqa: E731
+        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2] == b"x"
         assert wait_until(lambda: is_healthy(server)), health(server)
         redis.cli("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "1")
         assert wait_until(lambda: read() and degraded_by(server, "cache provider redis", "is full")), health(server)
@@ -91,7 +91,7 @@ def test_reports_failed_cache_disk(tmp_path):
     try:
         (disk / "cache").mkdir()
         sizes = "capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
-        settings = f"directories: ['{disk}/cache'], {sizes}, admission: on_put, flush_ms: 1"
+        settings = f"directories: ['{disk}/cache'], {sizes}"
         with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}", **WITH_TOKEN) as server:
             assert server.url, server.start_error
             assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
@@ -99,6 +99,8 @@ def test_reports_failed_cache_disk(tmp_path):
 
             def write_and_read():
                 server.request("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
+                # This writes the entry to the cache disk.
+                server.json("POST", "/api/v1/cache/warm", {"path": "/local", "load": "subtree"}, OPERATOR)
                 return server.request("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]
 
             fragments = [str(disk), "the disk is fenced", "EIO"]

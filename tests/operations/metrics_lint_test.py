@@ -11,7 +11,7 @@ import pytest
 import engine_servers
 from prometheus_server import prometheus_tool
 from ragfs_server import Server
-from s3_test import KEY, SECRET, minio  # noqa: F401: a fixture
+from s3_servers import KEY, SECRET
 from support import BUILD, ROOT, reserved_port, run, wait_until
 from workers import run_python
 
@@ -32,7 +32,7 @@ print(page())
 # These exist only after a failure.
 FAILURE_SERIES = {"ragfs_store_disk_fence_info", "ragfs_cache_provider_errors_total"}
 MOONCAKE_DISK_SERIES = {"ragfs_store_disk_unmount_pending", "ragfs_store_disk_unmount_failures_total"}
-IN_PROCESS_SERIES = {f"ragfs_cache_provider_{name}" for name in ("opens_total", "open_failures_total", "active_calls")}
+IN_PROCESS_SERIES = {f"ragfs_cache_provider_{name}" for name in ("open_failures_total", "active_calls")}
 # Headings of docs/reference/metrics.md.
 COMMON_SECTIONS = {"Process", "File system calls", "HTTP server"}
 CACHE_SECTIONS = {"Cache metrics defined by the RFC", "Prefetching", "Other cache metrics"}
@@ -124,7 +124,7 @@ def test_disabled():
 
 
 @pytest.mark.integration
-def test_embedded_with_s3(minio):  # noqa: F811
+def test_embedded_with_s3(minio):
     s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
           "secret_access_key_env": "SECRET"}
     check_provider({"provider": "embedded"}, {*CACHE_SECTIONS, "Memory tier", "Files in S3"},
@@ -147,9 +147,9 @@ def test_redis(redis):
 
 
 @pytest.mark.integration
-def test_dynamic(tmp_path):
-    (tmp_path / "params.json").write_text('{"provider": "embedded"}')
-    dynamic = {"library": f"{BUILD}/libragfs_openviking.so", "params_file": f"{tmp_path}/params.json"}
+def test_dynamic(tmp_path, redis):
+    (tmp_path / "params.json").write_text(json.dumps({"redis": redis.url}))
+    dynamic = {"library": f"{BUILD}/libfake_provider.so", "params_file": f"{tmp_path}/params.json"}
     check_provider({"provider": "dynamic", "default_ttl_seconds": 600, "dynamic": dynamic}, CACHE_SECTIONS)
 
 

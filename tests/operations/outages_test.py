@@ -9,11 +9,10 @@ import subprocess
 
 import pytest
 
-from database_servers import mariadb, postgresql  # noqa: F401 - fixtures
 from loop_disk import LoopDisk
 from prometheus_server import prometheus_tool
 from ragfs_server import Server
-from s3_test import KEY, SECRET, minio_process
+from s3_servers import KEY, SECRET, minio_process
 from support import BUILD, ROOT, reserved_port, run, wait_until
 from workers import run_script
 
@@ -173,15 +172,18 @@ def test_local_directory():
 def test_cache_disk():
     with LoopDisk("xfs") as disk:
         directory = str(disk.path)
-        settings = {"directories": [directory], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "min_free_bytes": 0,
-                    "admission": "on_put", "flush_ms": 1}
+        settings = {"directories": [directory], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "min_free_bytes": 0}
         with WatchedServer(["/local"], cache=json.dumps({"embedded": {"disk": settings}})) as server:
+            def fail_disk():
+                disk.cut_power()
+                server.post("cache/warm", path="/local", load="subtree")  # writes to the disk
+
             def replace_disk():
                 server.post("disks/drain", directory=directory)
                 disk.restart()
                 server.post("disks/attach", directory=directory)
 
-            expect_outage(server, "disk", directory, disk.cut_power, replace_disk, mount="/local", cause="EIO|errno=5",
+            expect_outage(server, "disk", directory, fail_disk, replace_disk, mount="/local", cause="EIO|errno=5",
                           hint="replace the disk")
 
 

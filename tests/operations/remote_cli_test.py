@@ -22,8 +22,8 @@ NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
 EXACT = "operation_timeout_ms: 20000, prefetch: {enabled: false}"
 MEMORY = f"{{{EXACT}}}"
-DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0, "
-        f"admission: on_put, flush_ms: 1}}}}, {EXACT}}}")
+DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0}}, "
+        f"{EXACT}}}")
 MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
 EDITED = "THE SECRET OF ACME"
 # Evaluates each line of standard input, and prints the result.
@@ -150,7 +150,7 @@ def test_purge_and_disk_commands_need_no_downtime():
 
         tree = ("--root", server.data)
         for account in ("acme", "other"):
-            read(server, f"/local/{account}/f")
+            server.json("POST", "/api/v1/cache/warm", {"path": f"/local/{account}", "load": "subtree"})
             assert wait_until(lambda account=account: is_on_disk(account))
         assert "not a path" in ragfs(*tree, "cache", "purge", "--account", "/acme").stderr
         assert reply(*tree, "cache", "purge", "--account", "acme")["erased"] >= 1

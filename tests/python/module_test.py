@@ -118,7 +118,7 @@ def expect_error(text, dynamic, enabled=True, **sections):
         sys.exit(f"{dynamic} was accepted")
 
 expect_error("failed to load dynamic provider /x.so", {"library": "/x.so"})
-expect_error("the path must be absolute", {"library": "libm.so.6"})
+expect_error("library: must be an absolute path", {"library": "libm.so.6"})
 expect_error("does not export openviking_cache_provider_v1", {"library": ragfs_python.__file__})
 expect_error("colour: unknown key", {"library": sys.argv[1], "colour": 1})
 expect_error("cannot run Lua scripts", {"library": sys.argv[1]}, enabled=False)
@@ -155,11 +155,11 @@ def test_lazy_sequences_and_cyclic_configurations_are_safe():
 
 
 def test_rejects_unusable_provider_libraries():
-    assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libragfs_openviking.so") == "done"
+    assert run_python("-c", UNUSABLE_LIBRARIES, BUILD / "libfake_provider.so") == "done"
 
 
 def test_provider_library_is_coherent_after_a_rollback_or_hang():
-    run_script("provider_library.py", BUILD / "libragfs_openviking.so",
+    run_script("provider_library.py", BUILD / "libfake_provider.so",
                config="storage: {agfs: {cache: {near_cache_bytes: 0, operation_timeout_ms: 200}}}")
 
 

@@ -212,8 +212,7 @@ TEST(RedisMetrics, CountEachCommand) {
   EXPECT_EQ(metric(*provider, "calls_total", "put"), 1);
   EXPECT_EQ(metric(*provider, "calls_total", "erase"), 1);
   EXPECT_EQ(metric(*provider, "call_timeouts_total", "get"), 0);
-  EXPECT_GT(metric(*provider, "call_p50_us", "get"), 0);
-  EXPECT_GE(metric(*provider, "call_p99_us", "get"), metric(*provider, "call_p50_us", "get"));
+  EXPECT_GT(metric(*provider, "call_ns_total", "get"), 0);
   EXPECT_EQ(metric(*provider, "connections"), 1);
   EXPECT_EQ(metric(*provider, "pool_waits_total"), 1) << "the first call waited for the connection";
   EXPECT_GT(metric(*provider, "pool_wait_ns_total"), 0);
