@@ -25,7 +25,8 @@ ReadBatching WalkSource::read_batching(const GrepOptions& options) const {
   if (fs_.traits().database) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
   if (!fs_.traits().recursive_listing) return {};
   // Each file after the last match is a wasted request.
-  return {.first_files = 32, .max_files = options.node_limit ? 32U : 256U, .max_file_bytes = 4 << 20};
+  if (options.node_limit) return {.first_files = 16, .max_files = 16, .max_file_bytes = 4 << 20};
+  return {.first_files = 32, .max_files = 256, .max_file_bytes = 4 << 20};
 }
 
 }  // namespace ragfs

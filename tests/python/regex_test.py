@@ -32,7 +32,8 @@ print(json.dumps([search(pattern) for pattern in patterns]))
 CASES = [
     (r"\w+算法", "排序算法", "，算法"), (r"\bмир\b", "и мир тут", "мирный"), (r"[\u4e00-\u9fa5]", "缓存", "cache"),
     (r"\p{Script=Han}", "缓存", "。"), (r"\p{scx=Han}", "。", "."), (r"[a-z&&[^c]]", "b", "c"), (r"\d", "٣", "三"),
-    (r"a\sb", "a\u3000b", "a\u200bb"), (r"^\w+$", "हिन्दी", "½"), (r"\bAPI\b", "用 API。", "用API调"), (r"\B", "中文", "中"),
+    (r"a\sb", "a\u3000b", "a\u200bb"), (r"^\w+$", "हिन्दी", "½"), (r"\bAPI\b", "用 API。", "用API调"),
+    (r"\B", "中文", "中"),
     (r"\<é", "un été", "café"), (r"é\>", "café", "cafés"), (r"(?i)ΟΔΟΣ", "οδος", "odos"), (r"(?i)[^k]", "x", "\u212a"),
     (r"(?-u:\b)API", "用API", "xAPI"), (r"[[:alpha:]]", "e", "é"), (r"\p{Emoji}", "😀", "x"), (r"^(a|[Aa])$", "A", "b"),
     (r"[\w--\d]", "字", "３"), (r"(?x) a \  b # c", "a b", "ab"), (r"^.{1200,}$", "字" * 1200, "字" * 1199),
@@ -172,7 +173,8 @@ def check_ignore_files(home, module):
         (home / name).parent.mkdir(parents=True, exist_ok=True)
         (home / name).write_text(text)
     (home / "r/d/.ignore").symlink_to("../rules")
-    (home / "r/e/.ignore").symlink_to(".ignore")
+    if module == OURS:  # upstream cannot mount a tree with a symlink loop
+        (home / "r/e/.ignore").symlink_to(".ignore")
     for config, extra in (("", "other"), ('[core]\n\texcludesFile = "~/excludes"\n', "d/a.gl")):
         (home / ".gitconfig").write_text(config)
         found = run_python("-c", SEARCHED_FILES, home / "r", module=module, HOME=str(home), XDG_CONFIG_HOME="")
