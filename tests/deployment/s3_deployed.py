@@ -16,7 +16,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from deployed import config_file, python_calls
-from s3_test import KEY, SECRET
+from s3_servers import KEY, SECRET
 
 NOT_IMPLEMENTED = (501, {}, b"<Error><Code>NotImplemented</Code></Error>")
 DENIED = (403, {}, b"<Error><Code>AccessDenied</Code></Error>")
@@ -108,8 +108,13 @@ def put_objects(store: str, objects: dict[str, str]) -> None:
 
 def objects_below(store: str, prefix: str) -> dict[str, str]:
     """Returns the content of every object except the epoch record, by its key without `prefix`."""
-    listing = ElementTree.fromstring(send(store, Request("GET", "/tree", {"list-type": "2", "prefix": prefix}, {}))[2])
-    keys = [key.text for key in listing.findall(".//{*}Key") if not key.text.endswith("/.ragfs-s3-epoch")]
+    keys, query = [], {"list-type": "2", "prefix": prefix}
+    while True:
+        listing = ElementTree.fromstring(send(store, Request("GET", "/tree", query, {}))[2])
+        keys += [key.text for key in listing.findall(".//{*}Key") if not key.text.endswith("/.ragfs-s3-epoch")]
+        if listing.findtext("{*}IsTruncated") != "true":
+            break
+        query["continuation-token"] = listing.findtext("{*}NextContinuationToken")
     return {key.removeprefix(prefix): send(store, Request("GET", quote(f"/tree/{key}"), {}, {}))[2].decode()
             for key in keys}
 

@@ -10,7 +10,7 @@ using epoch_test::in_a_minute;
 class S3EpochRecord : public S3Test {
  protected:
   std::string record_key() const { return config.prefix + "/.ragfs-s3-epoch"; }
-  EpochStore& record() const { return *fs->backend().services().epoch_store; }
+  EpochStore& epoch_store() const { return *fs->backend().services().epoch_store; }
   static std::shared_ptr<EpochStore> store_of(const std::shared_ptr<BackendFileSystem>& owner) {
     return {owner, owner->backend().services().epoch_store};
   }
@@ -34,14 +34,14 @@ TEST_F(S3EpochRecord, OneOfSeveralConcurrentSwapsSucceeds) {
     const bool drops = request.method == "PUT" && request.target.ends_with("epoch") && !dropped.exchange(true);
     return ProxyAction{.kind = drops ? ProxyAction::Kind::drop_response : ProxyAction::Kind::pass};
   });
-  EXPECT_TRUE(record().swap_epoch("", "the response is lost", in_a_minute()).value());
+  EXPECT_TRUE(epoch_store().swap_epoch("", "the response is lost", in_a_minute()).value());
   EXPECT_TRUE(dropped);
   proxy.set_handler({});
 }
 
 TEST_F(S3EpochRecord, IsInvisibleAndSurvivesEveryFileOperation) {
   open();
-  ASSERT_TRUE(record().swap_epoch("", "needle\n", in_a_minute()).value());
+  ASSERT_TRUE(epoch_store().swap_epoch("", "needle\n", in_a_minute()).value());
   const PathView root = P("/");
   EXPECT_TRUE(names("/").empty());
   EXPECT_TRUE(fs->tree(ctx, root, {.show_hidden = true}).value().empty());
@@ -67,7 +67,7 @@ TEST_F(S3EpochRecord, IsInvisibleAndSurvivesEveryFileOperation) {
   EXPECT_EQ(kind(fs->remove_all(ctx, root)), "ok");
   EXPECT_EQ(kind(fs->remove(ctx, root)), "invalid_operation");
   EXPECT_TRUE(names("/").empty());
-  EXPECT_EQ(record().read_epoch(in_a_minute()).value().bytes, "needle\n");
+  EXPECT_EQ(epoch_store().read_epoch(in_a_minute()).value().bytes, "needle\n");
 
   // The record of a nested mount is not moved, and does not keep its directory alive.
   server.put_objects({{config.prefix + "/in/.ragfs-s3-epoch", "x"}, {config.prefix + "/in/f", "x"}});
@@ -84,7 +84,7 @@ TEST_F(S3EpochRecord, IsNotWrittenToAStoreThatIgnoresOrRejectsACondition) {
         return request.head.contains("\n" + header + ":") ? ProxyAction::status(status) : ProxyAction();
       });
       open();
-      EXPECT_EQ(kind(record().swap_epoch("", "x", in_a_minute())), "not_supported") << header << " " << status;
+      EXPECT_EQ(kind(epoch_store().swap_epoch("", "x", in_a_minute())), "not_supported") << header << " " << status;
       const LogGrant grant = first_grant(LogNeed::write);
       EXPECT_EQ(grant.mode, CoordinationMode::revalidate);
       EXPECT_TRUE(grant.reason.contains("conditional writes")) << grant.reason;
