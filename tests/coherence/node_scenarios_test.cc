@@ -9,7 +9,7 @@
 #include <random>
 #include <utility>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
@@ -17,6 +17,7 @@
 #include "ragfs/coordination/epoch/record_log_source.h"
 #include "ragfs/coordination/ring_log.h"
 #include "tests/coherence/rule_scenarios.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/scratch.h"
 #include "tools/stress/setting.h"
@@ -62,7 +63,6 @@ class RemoteEpochStore final : public EpochStore {
  public:
   RemoteEpochStore(StoredEpoch& record, const HostLinks& links) : record_(record), links_(links) {}
 
-  bool has_epoch_record() const override { return true; }
   Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
     if (links_.reaches_record) return record_;
     stress::idle_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
@@ -160,7 +160,7 @@ class TestCluster {
   LogServer promoted;
 
  private:
-  const std::shared_ptr<FileSystem> backend_ = MemFileSystem::open({}, stress::backdated_clock()).value();
+  const std::shared_ptr<FileSystem> backend_ = as_file_system(MemBackend::open({}, stress::backdated_clock())).value();
   StoredEpoch record_;
   std::deque<TestNode> nodes_;
 };
@@ -243,6 +243,9 @@ bool write_is_overtaken_in_a_new_epoch() {
   TestCluster::at_next("mutation.after_backend", [&] {
     cluster.primary.log = private_ring();
     fast.write("second");
+    // The slow node must join the new epoch before its commit. A later floor would hide the stored value.
+    stress::idle_until(Deadline::in_ms(kLeaseMs));
+    (void)slow.fs->read(Context(), PathView::from_normal("/g"), 0, 0);
   });
   slow.write("first");
   return slow.read() != "second";
@@ -274,7 +277,7 @@ bool flight_without_a_log() {
   Thread follower;
   TestCluster::at_next("fill.after_backend_read", [&] {
     writer.write("new");
-    follower = Thread([&] { seen = reader.read(); });
+    follower = Thread("follower", [&] { seen = reader.read(); });
     stress::idle_until(Deadline::in_ms(1));
   });
   (void)reader.read();
