@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "tests/cases/stack_fixture.h"
+#include "tests/support/catch_exceptions.h"
 
 namespace ragfs {
 namespace {
@@ -68,7 +69,7 @@ TEST_P(CaseE08, ExistsAndReadAgreeInEveryState) {
   (void)list("/");
   expect_consistent("/f", "in a cached listing");
   expect_consistent("/g", "absent from a cached listing");
-  EXPECT_TRUE(domain->new_epoch());
+  EXPECT_TRUE(domain->flush());
   expect_consistent("/f", "evicted");
   ASSERT_TRUE(cached->rename(ctx, path_of("/f"), path_of("/g")));
   expect_consistent("/f", "moved away");
@@ -87,7 +88,7 @@ TEST_P(CaseE11, BackendErrorDuringFillIsNotCached) {
     return Error{calls % 4 == 1 ? ErrorCode::io : ErrorCode::timeout, std::string(path.text())};
   });
   for (int i = 0; i < 4; ++i) {
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
     const std::string text = read("/f");
     EXPECT_TRUE(text == std::string(5'000, 'x') || text == "ERROR io" || text == "ERROR timeout");
   }
@@ -193,6 +194,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseF17, scripted_stacks(), stack_name);
 class CaseF19 : public CachedStack {};
 // Reported bug: the single-flight leader failed, and all waiting readers then called the backend concurrently.
 TEST_P(CaseF19, FailedLeaderCausesNoStampede) {
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
   constexpr size_t kReaders = 500;
   put_in_backend("/f", "x");
   scripted::Gate gate;
@@ -223,7 +225,7 @@ class CaseF20 : public CachedStack {};
 TEST_P(CaseF20, SlowReaderDoesNotCacheStaleData) {
   put_in_backend("/f", "old");
   for (const char* point : {"fill.after_backend_read", "fill.before_put"}) {
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
     put_in_backend("/f", "old");
     auto armed = PausePoints::arm(point);
     std::jthread slow([this] { (void)read("/f"); });

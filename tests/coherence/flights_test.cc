@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/catch_exceptions.h"
 
 namespace ragfs {
 namespace {
@@ -78,6 +79,7 @@ TEST_F(FlightsTest, LargeFileIsSharedButNotCached) {
 
 // The leader and its followers get an error, and later reads of the key work.
 TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
   put_in_backend("/f.md", "fine");
   hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
@@ -91,6 +93,7 @@ TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
 }
 
 TEST_F(FlightsTest, EveryOperationConvertsExceptionsToErrors) {
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
   put_in_backend("/d/f.md", "x");
   EXPECT_EQ(read("/d/f.md"), "x");
   hooked->set_before(
@@ -130,6 +133,7 @@ TEST_F(FlightsTest, EveryOperationConvertsExceptionsToErrors) {
 
 // The backend throws after it has applied the write.
 TEST_F(FlightsTest, MutationThatThrowsStillInvalidates) {
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
   put_in_backend("/f.md", "old");
   EXPECT_EQ(read("/f.md"), "old");
   hooked->set_after([](std::string_view operation, PathView) -> std::optional<Error> {

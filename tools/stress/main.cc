@@ -18,6 +18,7 @@
 #include "ragfs/cli/output/console.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "tools/stress/directory_view.h"
 #include "tools/stress/runner.h"
@@ -224,7 +225,7 @@ Result<std::shared_ptr<TemporaryBackend>> open_temporary_backend(const Options& 
     return fail(ErrorCode::not_supported,
                 fmt::format("--mount: {} is of type {}, which is never cached", path, mount.type));
   }
-  temporary->backend = *std::move(opened);
+  temporary->backend = std::make_shared<BackendFileSystem>(*std::move(opened));
   // Only a persistent database still needs a subdirectory. Any other backend is already empty and private.
   if (mount.type != "sqlfs" || traits.process_local) return temporary;
   temporary->parent = std::exchange(temporary->backend, nullptr);
