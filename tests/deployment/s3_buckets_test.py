@@ -94,7 +94,8 @@ def test_leading_slash_at_a_store_that_does_not_keep_it(kind, request, tmp_path)
     assert objects_below(store, "p/")["e/f"] == "text"
 
 
-def test_parallel_moves_stay_within_the_descriptor_limit(minio):
+def test_parallel_moves_stay_within_the_descriptor_limit(minio, monkeypatch):
+    monkeypatch.setattr("ragfs_server.TIMEOUT_S", 120)  # each move lasts about as long as all of them
     moves, limit = (64, 1024) if FULL else (16, 256)  # without a bound, each move takes 18 descriptors
     files = {f"{move}/{i}": "x" for move in range(moves) for i in range(16)}
     put_objects(minio, below("p/from", files))
