@@ -7,10 +7,9 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "ragfs/backends/s3/condition_probe.h"
-#include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
+#include "ragfs/base/random.h"
 #include "ragfs/cli/doctor/module_probe.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clock.h"
@@ -59,14 +58,36 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
                       caching_text(instance.cache_report(), mount))};
 }
 
+// Stores, reads and erases a test value. Returns the name and version of the engine, if the provider reports them.
+Result<std::string> try_provider(CacheProvider& provider, Deadline deadline) {
+  // A provider with an engine reports the engine's version as the label of the metric `engine_info`.
+  std::string engine_info;
+  for (const ProviderMetric& metric : provider.metrics()) {
+    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
+  }
+  const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
+  const std::string value(4096, 'v');
+  if (auto put = provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline); !put) {
+    return std::unexpected(put.error());
+  }
+  const GetResult stored = provider.get(key, deadline);
+  if (!stored) return std::unexpected(stored.error());
+  if (!stored->has_value() || (*stored)->view() != value) {
+    return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
+  }
+  if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
+  return engine_info;
+}
+
 Finding check_provider(Instance& instance) {
   const CacheReport report = instance.cache_report();
   if (!report.configured) return {"cache", "no mount has a cache"};
+  CacheProvider& provider = instance.cache()->provider();
   const int64_t start_ns = Clock::system().monotonic_ns();
-  const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeoutMs));
+  const auto health = provider.health(Deadline::in_ms(kCheckTimeoutMs));
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
   const auto round_trip =
-      health ? instance.try_provider(Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
+      health ? try_provider(provider, Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
   if (!round_trip) {
     const std::string& name = instance.config().cache.provider;
     return {"cache provider " + name, round_trip.error().text(), provider_hint(name), ExitCode::cache};
@@ -89,7 +110,7 @@ bool check_backends(const Config& config, std::vector<Finding>& findings) {
 }
 
 void check_disks(const Instance& instance, std::vector<Finding>& findings) {
-  for (const ProviderDisk& disk : instance.disks().value_or(std::vector<ProviderDisk>())) {
+  for (const ProviderDisk& disk : instance.cache_report().disks) {
     // The provider's warnings cover a drained disk, and one that belongs to a running server.
     const ComponentHealth health = disk_health(disk);
     if (!health.is_problem()) continue;
@@ -175,14 +196,13 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
   }
 }
 
-void check_s3_conditions([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
-  if constexpr (feature::kS3.built) {
-    for (const MountedBackend& mounted : instance.backends()) {
-      const auto* const store = dynamic_cast<const s3::S3FileSystem*>(&*mounted.backend);
-      if (store == nullptr || !store->bucket().endpoint().has_responded) continue;
-      const auto text = s3::describe_conditions(store->bucket(), {.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
-      findings.push_back({"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message});
-    }
+void check_storage_conditions(Instance& instance, std::vector<Finding>& findings) {
+  for (const MountedBackend& mounted : instance.backends()) {
+    const auto& describe = mounted.backend->services().describe_conditions;
+    if (!describe) continue;
+    const Result<std::string> text = describe({.deadline = Deadline::in_ms(3 * kCheckTimeoutMs)});
+    if (text && text->empty()) continue;
+    findings.push_back({"conditions of " + mounted.path, text ? *text : "not tested: " + text.error().message});
   }
 }
 
@@ -193,15 +213,15 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
-  check_s3_conditions(instance, findings);
+  check_storage_conditions(instance, findings);
   if (instance.lock_server() != nullptr) {
     const Result<void> reached = redis_check(instance.lock_server())(Deadline::in_ms(kCheckTimeoutMs));
     findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));
   }
   check_coordination_redis(instance, findings);
   findings.push_back(check_provider(instance));
-  if (!findings.back().passed()) return;
-  for (const std::string& warning : instance.provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
+  if (!findings.back().passed() || !instance.is_caching()) return;
+  for (const std::string& warning : instance.cache()->provider().warnings(Deadline::in_ms(kCheckTimeoutMs))) {
     findings.push_back({"cache provider", "warning: " + warning});
   }
   check_disks(instance, findings);
@@ -300,7 +320,6 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
   }
   findings.push_back({"configuration", session.source() + " is valid"});
   for (const std::string& warning : config->warnings) {
-    if (std::ranges::count(config->command_warnings, warning) > 0) continue;
     findings.push_back({"configuration", "warning: " + warning});
   }
   if (for_openviking) {

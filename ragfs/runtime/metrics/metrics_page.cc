@@ -6,10 +6,9 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/s3/s3_stats.h"
+#include "ragfs/backend.h"
 #include "ragfs/build_config.h"
 #include "ragfs/fs/utf8.h"
-#include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs {
 namespace {
@@ -76,19 +75,10 @@ void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& 
   }
 }
 
-// Converts the histogram to cumulative buckets with bounds in seconds. Each bucket is a Prometheus series, so only
-// every second bound is exported. The last bucket has no bound; it is included in +Inf.
 void add_latency(MetricsPage& page, std::string_view name, const MetricsPage::Labels& labels,
                  const LatencySnapshot& latency) {
-  std::vector<MetricsPage::Bucket> buckets;
-  uint64_t count = 0;
-  for (size_t i = 0; i < kLatencyBuckets; ++i) {
-    count += latency.buckets[i];
-    if (i % 2 == 0 && i + 1 < kLatencyBuckets) {
-      buckets.push_back({static_cast<double>(latency_bucket_bound_ns(i)) / 1e9, count});
-    }
-  }
-  page.add_histogram(name, labels, buckets, count, static_cast<double>(latency.sum_ns) / 1e9);
+  const std::vector<MetricsPage::Bucket> buckets = latency.exported_buckets();
+  page.add_histogram(name, labels, buckets, buckets.back().second, static_cast<double>(latency.sum_ns) / 1e9);
 }
 
 // Counts of mounts that have been unmounted appear under mount="", so that the sum never decreases.
@@ -122,8 +112,6 @@ void add_coordination_metrics(MetricsPage& page, const CacheMountReport& mount) 
   page.add("ragfs_cache_coordination_degraded", mount.is_degraded ? 1 : 0, labels);
   page.add("ragfs_cache_coordination_epoch_changes_total", static_cast<double>(status.epoch_changes), labels);
   page.add("ragfs_cache_coordination_gaps_total", static_cast<double>(status.gaps), labels);
-  page.add("ragfs_cache_coordination_polls_total", static_cast<double>(status.polls), labels);
-  page.add("ragfs_cache_coordination_record_reads_total", static_cast<double>(status.record_reads), labels);
 }
 
 // Omits operations that were never called.
@@ -173,7 +161,7 @@ void MetricsPage::add_histogram(std::string_view name, const Labels& labels, std
   prometheus::ClientMetric::Histogram& histogram = add_series(target, labels).histogram;
   histogram.sample_count = count;
   histogram.sample_sum = sum;
-  for (const Bucket& bucket : buckets) histogram.bucket.push_back({bucket.cumulative_count, bucket.upper_bound});
+  for (const auto& [bound, cumulative] : buckets) histogram.bucket.push_back({cumulative, bound});
 }
 
 std::string MetricsPage::text() const { return prometheus::TextSerializer().Serialize(families_); }
@@ -185,7 +173,7 @@ void add_instance_metrics(MetricsPage& page, const Instance& instance, const Cac
   page.add("ragfs_mounts", static_cast<double>(mounts.size()));
   for (const MountOperations& mount : mounts) add_operation_metrics(page, mount);
   add_cache_metrics(page, cache);
-  add_s3_metrics(page, instance.backends());
+  add_backend_metrics(page, instance.backends());
 }
 
 void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
@@ -210,31 +198,16 @@ void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   add_provider_metrics(page, report.provider_metrics);
 }
 
-void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts) {
+void add_backend_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts) {
   for (const MountedBackend& mount : mounts) {
-    const s3::S3Stats* const stats = s3_stats_of(*mount.backend);
-    if (stats == nullptr) continue;
-    const auto count = [&](std::string_view name, const std::atomic<uint64_t>& counter, std::string_view kind = "") {
-      MetricsPage::Labels labels = {{"mount", mount.path}};
-      if (!kind.empty()) labels.emplace_back("kind", kind);
-      page.add(name, static_cast<double>(counter.load()), labels);
-    };
-    for (size_t i = 0; i < s3::kS3CallCount; ++i) {
-      count("ragfs_s3_requests_total", stats->requests[i], s3::kS3CallNames[i]);
-      const LatencySnapshot latency = stats->latencies[i].snapshot();
-      if (latency.count == 0) continue;
-      add_latency(page, "ragfs_s3_request_duration_seconds",
-                  {{"mount", mount.path}, {"kind", std::string(s3::kS3CallNames[i])}}, latency);
+    for (BackendMetric& metric : mount.backend->metrics()) {
+      metric.labels.emplace(metric.labels.begin(), "mount", mount.path);
+      if (metric.buckets.empty()) {
+        page.add(metric.name, metric.value, metric.labels);
+      } else {
+        page.add_histogram(metric.name, metric.labels, metric.buckets, metric.buckets.back().second, metric.value);
+      }
     }
-    count("ragfs_s3_retries_total", stats->retries);
-    count("ragfs_s3_errors_total", stats->throttled, "throttled");
-    count("ragfs_s3_errors_total", stats->server_errors, "server");
-    count("ragfs_s3_errors_total", stats->denied, "denied");
-    count("ragfs_s3_errors_total", stats->unreachable, "unreachable");
-    count("ragfs_s3_errors_total", stats->lost, "lost");
-    count("ragfs_s3_errors_total", stats->stalled, "stalled");
-    count("ragfs_s3_sent_bytes_total", stats->sent_bytes);
-    count("ragfs_s3_received_bytes_total", stats->received_bytes);
   }
 }
 

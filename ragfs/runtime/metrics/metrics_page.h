@@ -28,10 +28,7 @@ std::string_view metrics_reference();
 class MetricsPage {
  public:
   using Labels = std::vector<std::pair<std::string, std::string>>;  // names and unescaped values
-  struct Bucket {
-    double upper_bound = 0;
-    uint64_t cumulative_count = 0;
-  };
+  using Bucket = std::pair<double, uint64_t>;                       // an upper bound and its cumulative count
 
   MetricsPage();
   MetricsPage(MetricsPage&&) noexcept;
@@ -39,7 +36,7 @@ class MetricsPage {
 
   // Adds a sample of a counter if `name` ends in "_total", and otherwise of a gauge. Families may be interleaved.
   void add(std::string_view name, double value, const Labels& labels = {});
-  // `buckets` are the finite buckets in ascending order. The +Inf bucket is `count`.
+  // `buckets` are in ascending order. The +Inf bucket is `count`, and may be omitted.
   void add_histogram(std::string_view name, const Labels& labels, std::span<const Bucket> buckets, uint64_t count,
                      double sum);
 
@@ -62,7 +59,7 @@ void add_instance_metrics(MetricsPage& page, const Instance& instance, const Cac
 
 // Parts of add_instance_metrics().
 void add_cache_metrics(MetricsPage& page, const CacheReport& report);
-void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts);
+void add_backend_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts);
 // The standard process_* series. Omits those that the system does not reveal.
 void add_process_metrics(MetricsPage& page);
 
