@@ -21,7 +21,7 @@ constexpr int64_t kBackendMs = 20;
 // A read-only backend in which every path that starts with "/cold" is a file. Delays and counts their reads.
 class SlowBackend final : public Backend {
  public:
-  SlowBackend() { traits_.identity = "slow"; }
+  SlowBackend() : Backend({.type = "slowfs", .identity = "slow"}) {}
   uint64_t reads() const { return reads_.load(); }
 
   Result<FileContent> read(const Context&, PathView path, const ReadRange&) override {
@@ -86,7 +86,7 @@ int run(int argc, char** argv) {
   const Options options = start(argc, argv);
   const int rounds = options.quick ? 5 : 25;
   const auto slow = std::make_shared<SlowBackend>();
-  const Stack stack({.type = "custom", .custom_backend = slow}, memory_cache(uint64_t{64} << 20));
+  const Stack stack({.type = "custom", .durability = "none", .custom_backend = slow}, memory_cache(uint64_t{64} << 20));
   std::vector<double> p99_ms;
   std::vector<double> floors_ms;
   std::vector<double> reads;

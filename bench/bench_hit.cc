@@ -53,9 +53,10 @@ class StringArray {
   std::string arena_;
 };
 
+// Uses 2,048 directories, each of which needs an inotify watch.
 std::string path_of(uint32_t i) {
-  return fmt::format("/acct{:02}/resources/project{:03}/docs/topic{:03}/page{:06}.md", i % 16, i / 16 % 64, i / 1024,
-                     i);
+  return fmt::format("/acct{:02}/resources/project{:03}/docs/topic{:03}/page{:06}.md", i % 16, i / 16 % 64,
+                     i / 1024 % 2, i);
 }
 
 [[noreturn]] void die(std::string_view message) {

@@ -355,8 +355,8 @@ class PrefetchVariant {
   static CoherenceConfig domain_config(bool prefetch) {
     CoherenceConfig config;
     config.prefetch.enabled = prefetch;
-    config.sweep_interval_ms = 0;  // in simulated time, sweeps would be far too frequent
-    config.sweep_records = SIZE_MAX;
+    config.invalidation.sweep_interval_ms = 0;  // in simulated time, sweeps would be far too frequent
+    config.invalidation.sweep_records = SIZE_MAX;
     return config;
   }
   ManualClock clock_;
