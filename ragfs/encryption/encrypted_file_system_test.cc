@@ -9,7 +9,8 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {
@@ -36,7 +37,7 @@ class EncryptedTenants : public ::testing::Test {
   }
   std::string stored(std::string_view path) { return backend->read(ctx, P(path), 0, 0)->str(); }
 
-  const std::shared_ptr<FileSystem> backend = MemFileSystem::open({}).value();
+  const std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
   const std::shared_ptr<EncryptedFileSystem> fs =
       EncryptedFileSystem::open(backend, keys_of('k'), KeyRule::by_account).value();
   const Context ctx;
@@ -91,7 +92,7 @@ TEST_F(EncryptedTenants, StorageStaysEncryptedAfterRemovingEverything) {
   put("/single", "x");
   ASSERT_EQ(kind(fs->remove_all(ctx, PathView())), "ok");
   EXPECT_TRUE(fs->read_dir(ctx, PathView())->empty());
-  EXPECT_EQ(kind(with_encryption(backend, *backend, nullptr, P("/local"))), "config");
+  EXPECT_EQ(kind(with_encryption(backend, backend, nullptr, P("/local"))), "config");
 }
 
 TEST_F(EncryptedTenants, RejectsRemovingOrReplacingTheGuardFile) {
@@ -212,10 +213,10 @@ class StorageWithOutage final : public FileSystemWrapper {
 TEST(EncryptedStorage, IsRecognizedAfterAnOutageAtMountTime) {
   const Context ctx;
   for (const bool encrypted : {true, false}) {
-    const std::shared_ptr<FileSystem> files = MemFileSystem::open({}).value();
-    ASSERT_EQ(kind(with_encryption(files, *files, encrypted ? keys_of('a') : nullptr, P("/m"))), "ok");
+    const std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value();
+    ASSERT_EQ(kind(with_encryption(files, files, encrypted ? keys_of('a') : nullptr, P("/m"))), "ok");
     const auto storage = std::make_shared<StorageWithOutage>(files);
-    const auto mounted = with_encryption(storage, *storage, nullptr, P("/m"));
+    const auto mounted = with_encryption(storage, storage, nullptr, P("/m"));
     ASSERT_EQ(kind(mounted), "ok");
     EXPECT_EQ(kind((*mounted)->write(ctx, P("/f"), "text", 0, WriteFlag::create)), "network");
     storage->is_down = false;
@@ -228,15 +229,15 @@ TEST(EncryptedStorage, IsRecognizedAfterAnOutageAtMountTime) {
 
 TEST(EncryptedStorage, RejectsMixingWithPlaintextOrOtherKeys) {
   const Context ctx;
-  const std::shared_ptr<FileSystem> sealed = MemFileSystem::open({}).value();
-  ASSERT_EQ(kind(with_encryption(sealed, *sealed, nullptr, P("/m"))), "ok");
+  const std::shared_ptr<FileSystem> sealed = as_file_system(MemBackend::open({})).value();
+  ASSERT_EQ(kind(with_encryption(sealed, sealed, nullptr, P("/m"))), "ok");
   ASSERT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('a'), KeyRule::system_account)), "ok");
   EXPECT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('a'), KeyRule::by_account)), "ok");
   EXPECT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('b'), KeyRule::system_account)), "config");
-  EXPECT_EQ(kind(with_encryption(sealed, *sealed, nullptr, P("/m"))), "config");
-  EXPECT_EQ(kind(with_encryption(sealed, *sealed, keys_of('a'), P("/m"))), "ok");
+  EXPECT_EQ(kind(with_encryption(sealed, sealed, nullptr, P("/m"))), "config");
+  EXPECT_EQ(kind(with_encryption(sealed, sealed, keys_of('a'), P("/m"))), "ok");
 
-  const std::shared_ptr<FileSystem> plain = MemFileSystem::open({}).value();
+  const std::shared_ptr<FileSystem> plain = as_file_system(MemBackend::open({})).value();
   ASSERT_EQ(kind(plain->write(ctx, P("/f"), "as it is", 0, WriteFlag::create)), "ok");
   const auto rejected = EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::system_account);
   ASSERT_EQ(kind(rejected), "config");
@@ -263,7 +264,7 @@ TEST(EncryptedStorage, NewRootKeyEncryptsNothingUntilItIsRecorded) {
   const auto mount = [](std::shared_ptr<FileSystem> storage, const std::string& keys) {
     return EncryptedFileSystem::open(std::move(storage), KeyRing::parse(keys).value(), KeyRule::system_account);
   };
-  const std::shared_ptr<FileSystem> files = MemFileSystem::open({}).value();
+  const std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value();
   ASSERT_EQ(kind(mount(files, old_key).value()->write(ctx, P("/f"), "old", 0, WriteFlag::create)), "ok");
 
   const auto restricted = mount(std::make_shared<StorageWithReadOnlyGuard>(files), new_key + old_key).value();

@@ -228,4 +228,20 @@ std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx
   return run_batch(Operation::copy, items.size(), [&] { return backend_->copy_many(ctx, items); });
 }
 
+// Searches. No cache stores their listings, so a local directory can skip the stat call for each entry.
+
+Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
+                                         const GlobOptions& options) {
+  Context search = ctx;
+  search.names_only = true;
+  return FileSystem::glob(search, path, pattern, options);
+}
+
+Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
+                                     const GrepSink& sink) {
+  Context search = ctx;
+  search.names_only = !traits().recursive_listing && !traits().database;  // batches are bounded by the listed sizes
+  return FileSystem::grep(search, path, options, sink);
+}
+
 }  // namespace ragfs

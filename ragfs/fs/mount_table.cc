@@ -11,6 +11,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -31,20 +32,13 @@ constexpr uint64_t kMaxUnspooledCopyBytes = 16 << 20;
 Result<WriteResult> copy_through_spool(FileSystem& fs, Context ctx, PathView from, PathView to) {
   constexpr uint64_t kChunkBytes = 8 << 20;
   ctx.bypass_cache = true;
-  const Result<std::string> version = fs.version(ctx, from);
-  if (!version) return std::unexpected(version.error());
+  FileReader reader(fs, from);
   Spool spool(SpoolOptions{.fallback_bytes = UINT64_MAX});
   while (true) {
-    if (ctx.should_stop()) return fail_at(ErrorCode::timeout, from);
-    const Result<Bytes> chunk = fs.read(ctx, from, spool.size(), kChunkBytes);
+    const Result<Bytes> chunk = reader.next(ctx, kChunkBytes);
     if (!chunk) return std::unexpected(chunk.error());
     if (const Result<void> appended = spool.append(chunk->view()); !appended) return std::unexpected(appended.error());
     if (chunk->size() < kChunkBytes) break;
-  }
-  const Result<std::string> version_after = fs.version(ctx, from);
-  if (!version_after) return std::unexpected(version_after.error());
-  if (*version_after != *version) {
-    return fail(ErrorCode::io, fmt::format("{}: changed while it was copied; repeat the copy", from.text()));
   }
   const FlaggedResult<void> parents = fs.ensure_parent_dirs(ctx, to, kDefaultDirMode);
   if (!parents) return std::unexpected(parents.error());

@@ -16,6 +16,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 
@@ -60,9 +61,9 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     std::shared_ptr<FileSystem> inner;
     if (GetParam().local) {
       dir = std::make_unique<contract::TempDir>();
-      inner = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value();
+      inner = as_file_system(LocalBackend::open({.root_dir = dir->path(), .durability = Durability::none})).value();
     } else {
-      inner = MemFileSystem::open({}).value();
+      inner = as_file_system(MemBackend::open({})).value();
     }
     hooked = std::make_shared<HookedFileSystem>(std::move(inner));
     backend = hooked;

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "tests/cases/stack_fixture.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/faulty_files.h"
 
 namespace ragfs {
@@ -99,7 +100,7 @@ TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
   dir = std::make_unique<contract::TempDir>();
   LocalConfig config;
   config.root_dir = dir->path();
-  backend = LocalFileSystem::open(config, files).value();
+  backend = as_file_system(LocalBackend::open(config, files)).value();
   second.reset();
   open_over({}, {});
   second = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
@@ -108,7 +109,7 @@ TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
     content += std::string(kPieceBytes, static_cast<char>('a' + piece % 26));
   put_in_backend("/f", content);
   for (const int percent : {10, 50, 99}) {
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
     files.add(FaultyFiles::Fault("pread").times(percent).at_most(kPieceBytes));
     files.add(FaultyFiles::Fault("pread", EIO));  // fails after the short reads above
     EXPECT_TRUE(read("/f") == "ERROR io") << percent;
@@ -132,8 +133,8 @@ TEST_P(CaseA43, StrictRemovalFailsWhileProviderIsDownAndCanBeRetried) {
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
-  config.retry_first_ms = 60'000;  // prevents background retries
-  config.retry_max_ms = 60'000;
+  config.invalidation.retry_first_ms = 60'000;  // prevents background retries
+  config.invalidation.retry_max_ms = 60'000;
   open_stack(config, {});
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/f", "kept"));

@@ -5,8 +5,9 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -28,7 +29,7 @@ class AliasTest : public CacheFixture {
   void open_local() {
     LocalConfig config;
     config.root_dir = root;
-    auto local = LocalFileSystem::open(config);
+    auto local = as_file_system(LocalBackend::open(config));
     ASSERT_TRUE(local) << local.error().text();
     backend = std::shared_ptr<FileSystem>(*std::move(local));
     provider = std::make_shared<ScriptedProvider>();
@@ -121,7 +122,7 @@ TEST_F(AliasTest, OverwrittenValueIsNotCached) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
   const std::function<void()> interludes[] = {[&] { (void)domain->invalidation_worker().sweep(); },
-                                              [&] { EXPECT_TRUE(domain->new_epoch()); }};
+                                              [&] { EXPECT_TRUE(domain->flush()); }};
   for (const auto& interlude : interludes) {
     auto paused = PausePoints::arm("mutation.after_backend");
     std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
@@ -177,7 +178,7 @@ TEST_F(AliasTest, SymlinkOutOfTheRootIsNotFollowed) {
 // Each memfs instance has its own identity, so it never sees the entries of an earlier one in the provider.
 TEST_F(AliasTest, NewMemfsDoesNotSeeEntriesOfTheOldOne) {
   for (int run = 0; run < 2; ++run) {
-    backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
+    backend = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
     open_over({}, {});
     EXPECT_EQ(read("/f"), "ERROR not_found");
     EXPECT_EQ(list("/"), "");
@@ -193,7 +194,7 @@ TEST_F(AliasTest, RemountedDirectoryDoesNotSeeEntriesOfTheOldOne) {
   ASSERT_NE(::mkdtemp(name), nullptr);
   LocalConfig config;
   config.root_dir = name;
-  auto other = LocalFileSystem::open(config);
+  auto other = as_file_system(LocalBackend::open(config));
   ASSERT_TRUE(other);
   CachedFileSystem remounted(std::shared_ptr<FileSystem>(*std::move(other)), domain, {});
   EXPECT_EQ(text_of(remounted.read(ctx, path_of("/f"), 0, 0)), "ERROR not_found");

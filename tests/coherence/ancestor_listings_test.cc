@@ -4,9 +4,10 @@
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -106,7 +107,7 @@ TEST_F(AncestorListingsTest, LocalPathsGiveTheBackendsResults) {
   fs::create_directory_symlink("d", root + "/link");
   LocalConfig config;
   config.root_dir = root;
-  backend = LocalFileSystem::open(config).value();
+  backend = as_file_system(LocalBackend::open(config)).value();
   open_in_memory({});
   const auto compare = [&] {
     for (const char* text : {"/d", "/d/file", "/d/FILE", "/d/file/below", "/d/empty/none", "/d/x/y/z", "/link",

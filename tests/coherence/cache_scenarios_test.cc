@@ -5,10 +5,11 @@
 #include <filesystem>
 #include <thread>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/hooked_file_system.h"
 #include "tests/coherence/rule_scenarios.h"
 #include "tests/coherence/watched_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -30,7 +31,6 @@ class CacheRules : public WatchedFixture {
   bool future_expired();
   bool racy_timestamp();
   bool inherited_listings();
-  bool inherited_discard();
   bool shared_verifies();
   bool write_through_no_mark();
   bool fresh_position();
@@ -59,7 +59,7 @@ bool CacheRules::no_put_after_alias_write() {
   EXPECT_NE(::mkdtemp(root.data()), nullptr);
   LocalConfig config;
   config.root_dir = root;
-  backend = std::shared_ptr<FileSystem>(LocalFileSystem::open(config).value());
+  backend = std::shared_ptr<FileSystem>(as_file_system(LocalBackend::open(config)).value());
   put_in_backend("/real/f", "old");
   std::filesystem::create_directory_symlink("real", root + "/link");
   open_watched_over({}, {});
@@ -81,7 +81,7 @@ bool CacheRules::stat_plain_entries() {
   const std::string root = name;
   LocalConfig config;
   config.root_dir = root;
-  auto local = LocalFileSystem::open(config);
+  auto local = as_file_system(LocalBackend::open(config));
   EXPECT_TRUE(local);
   backend = std::shared_ptr<FileSystem>(*std::move(local));
   provider = std::make_shared<ScriptedProvider>();
@@ -153,21 +153,6 @@ bool CacheRules::inherited_listings() {
   return list("/d") != "f g";
 }
 
-// The file is replaced between two runs by one with the same version, as by restoring a backup.
-bool CacheRules::inherited_discard() {
-  const auto restored = std::make_shared<HookedFileSystem>(backend);
-  restored->set_fixed_version("restored");
-  backend = restored;
-  CoherenceConfig config;
-  config.verify_inherited = false;
-  open_watched_over(config, {}, 60'000, clock_);
-  put_in_backend("/d/f", "old");
-  (void)read("/d/f");
-  put_in_backend("/d/f", "new");
-  open_watched_over(config, {}, 60'000, clock_);
-  return is_stale("/d/f");
-}
-
 bool CacheRules::shared_verifies() {
   CachedMountConfig mount;
   mount.use.shared = true;
@@ -208,7 +193,6 @@ std::vector<RuleScenario> cache_rule_scenarios() {
       {Rule::kFutureExpired, of(&CacheRules::future_expired)},
       {Rule::kRacyTimestamp, of(&CacheRules::racy_timestamp)},
       {Rule::kInheritedListings, of(&CacheRules::inherited_listings)},
-      {Rule::kInheritedDiscard, of(&CacheRules::inherited_discard)},
       {Rule::kSharedVerifies, of(&CacheRules::shared_verifies)},
       {Rule::kWriteThroughNoMark, of(&CacheRules::write_through_no_mark)},
       {Rule::kFreshPosition, of(&CacheRules::fresh_position)},

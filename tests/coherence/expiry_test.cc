@@ -4,9 +4,10 @@
 
 #include <fstream>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -124,7 +125,7 @@ TEST_F(ExpiryTest, LatePutWithoutATtlIsRejectedAfterAYear) {
   clock.advance_ms(365LL * 86'400'000);
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
-  EXPECT_TRUE(domain->new_epoch());
+  EXPECT_TRUE(domain->flush());
   EXPECT_EQ(read("/f"), "ERROR not_found");
 }
 
@@ -169,7 +170,7 @@ TEST_F(ResurrectTest, RejectsTheEntryOfASlowFill) {
 class RevalidateTest : public CacheFixture {
  protected:
   void SetUp() override {
-    auto local = LocalFileSystem::open({.root_dir = dir.path()});
+    auto local = as_file_system(LocalBackend::open({.root_dir = dir.path()}));
     ASSERT_TRUE(local);
     backend = std::shared_ptr<FileSystem>(*std::move(local));
     provider = std::make_shared<ScriptedProvider>(clock);

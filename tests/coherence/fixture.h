@@ -13,11 +13,12 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/coordination/rules.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {
@@ -38,7 +39,7 @@ class CacheFixture : public ::testing::Test {
   void open(CoherenceConfig config, CachedMountConfig mount) {
     cached.reset();
     domain.reset();
-    auto memory = MemFileSystem::open({});
+    auto memory = as_file_system(MemBackend::open({}));
     ASSERT_TRUE(memory);
     backend = std::shared_ptr<FileSystem>(*std::move(memory));
     provider = std::make_shared<ScriptedProvider>();

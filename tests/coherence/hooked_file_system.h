@@ -1,7 +1,7 @@
 // HookedFileSystem: a backend wrapper that counts calls and runs a test's hooks around each one.
 //
 // If the `before` hook returns an error, the call fails without reaching the backend. If the `after` hook does, its
-// error replaces the result, which simulates a timeout of a call that took effect. Hooks may also block or throw.
+// error replaces the result, which simulates a timeout of a call that took effect. Hooks may also block.
 // Thread-safety: all methods may be called from any thread unless noted. Hooks run without a lock.
 #pragma once
 
@@ -68,9 +68,9 @@ class HookedFileSystem final : public FileSystemWrapper {
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
     return run("read", path, [&] { return inner_->read(ctx, path, offset, size); });
   }
-  Result<FileContent> read_file(const Context& ctx, PathView path) override {
-    return run("read_file", path, [&] {
-      Result<FileContent> content = inner_->read_file(ctx, path);
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    return run(range.is_whole() ? "read_file" : "read", path, [&] {
+      Result<FileContent> content = inner_->read_range(ctx, path, range);
       if (content && !fixed_version_.empty()) content->meta.version = fixed_version_;
       return content;
     });

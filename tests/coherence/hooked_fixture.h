@@ -8,6 +8,7 @@
 
 #include "tests/coherence/fixture.h"
 #include "tests/coherence/hooked_file_system.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 
@@ -18,7 +19,7 @@ class HookedFixture : public CacheFixture {
   void open_hooked(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
     cached.reset();
     domain.reset();
-    auto memory = MemFileSystem::open({});
+    auto memory = as_file_system(MemBackend::open({}));
     ASSERT_TRUE(memory);
     hooked = std::make_shared<HookedFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)));
     backend = hooked;

@@ -8,9 +8,10 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/backends/kv/kv_file_system.h"
+#include "ragfs/backends/kv/kv_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::implicit_ancestors {
 namespace {
@@ -123,8 +124,8 @@ constexpr Mutator kFlatMutators[] = {
 class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInterface<Mutator> {
  protected:
   void reopen(bool near_tier) {
-    std::shared_ptr<FileSystem> files = MemFileSystem::open({}).value();
-    if (GetParam().start != Start::hierarchical) files = KvFileSystem::open({}).value();
+    std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value();
+    if (GetParam().start != Start::hierarchical) files = as_file_system(KvBackend::open({})).value();
     backend = hooked = std::make_shared<HookedFileSystem>(files);
     hooked->mutable_traits().identity = "cacheable";
     hooked->mutable_traits().late_apply_bound_ms = 3'600'000;

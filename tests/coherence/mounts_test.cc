@@ -3,9 +3,10 @@
 
 #include <filesystem>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -28,7 +29,7 @@ class MountsTest : public CacheFixture {
 };
 
 TEST_F(MountsTest, BackendsSharingAProviderAreIsolated) {
-  auto memory = MemFileSystem::open({});
+  auto memory = as_file_system(MemBackend::open({}));
   ASSERT_TRUE(memory);
   CachedFileSystem other(std::shared_ptr<FileSystem>(*std::move(memory)), domain, {.mount_path = "/other"});
   ASSERT_TRUE(write("/f", "mine"));
@@ -65,59 +66,6 @@ TEST_F(MountsTest, UncachedMountInvalidatesOtherMounts) {
   EXPECT_EQ(read("/f"), "two");
   EXPECT_EQ(read_of(off, "/f"), "two");
   EXPECT_EQ(off.count(CacheCounter::file_hit), 0U);
-}
-
-// Two mounts: `outer` shows a directory, and `inner` one of its subdirectories.
-class NestedMountPair {
- public:
-  NestedMountPair(const std::string& root, const std::string& below, const std::shared_ptr<CoherenceDomain>& domain)
-      : outer_backend_(LocalFileSystem::open({.root_dir = root, .durability = Durability::none}).value()),
-        inner_backend_(std::make_shared<HookedFileSystem>(
-            LocalFileSystem::open({.root_dir = root + below, .durability = Durability::none}).value())) {
-    // The inner root is normalised to the outer identity; its paths get the prefix.
-    inner_backend_->mutable_traits().identity = outer_backend_->traits().identity;
-    outer = std::make_unique<CachedFileSystem>(outer_backend_, domain, CachedMountConfig{.mount_path = "/outer"});
-    inner = std::make_unique<CachedFileSystem>(inner_backend_, domain,
-                                               CachedMountConfig{.mount_path = "/inner", .identity_prefix = below});
-  }
-
- private:
-  std::shared_ptr<FileSystem> outer_backend_;
-  std::shared_ptr<HookedFileSystem> inner_backend_;
-
- public:
-  std::unique_ptr<CachedFileSystem> outer;
-  std::unique_ptr<CachedFileSystem> inner;
-};
-
-TEST_F(MountsTest, NestedMountsOfOneTreeSeeEachOther) {
-  contract::TempDir dir;
-  std::filesystem::create_directories(dir.path() + "/a/b/sub");
-  NestedMountPair view(dir.path(), "/a/b", domain);
-  ASSERT_TRUE(write_to(*view.outer, "/a/b/f", "outer wrote"));
-  EXPECT_EQ(read_of(*view.inner, "/f"), "outer wrote");
-  EXPECT_EQ(list_of(*view.outer, "/a/b"), "sub f");
-  EXPECT_EQ(list_of(*view.inner, "/"), "sub f");
-  ASSERT_TRUE(write_to(*view.inner, "/f", "inner wrote"));
-  EXPECT_EQ(read_of(*view.outer, "/a/b/f"), "inner wrote");
-  ASSERT_TRUE(write_to(*view.inner, "/g", "x"));
-  EXPECT_EQ(list_of(*view.outer, "/a/b"), "sub f g");
-  ASSERT_TRUE(view.inner->rename(ctx, path_of("/g"), path_of("/sub/g")));
-  EXPECT_EQ(list_of(*view.outer, "/a/b"), "sub f");
-  EXPECT_EQ(list_of(*view.outer, "/a/b/sub"), "g");
-  ASSERT_TRUE(view.outer->remove_all(ctx, path_of("/a/b/sub")));
-  EXPECT_EQ(list_of(*view.inner, "/"), "f");
-  EXPECT_EQ(read_of(*view.inner, "/sub/g"), "ERROR not_found");
-}
-
-// Both mounts use the same key for the same file.
-TEST_F(MountsTest, NestedMountsShareEntries) {
-  contract::TempDir dir;
-  std::filesystem::create_directories(dir.path() + "/a");
-  NestedMountPair view(dir.path(), "/a", domain);
-  ASSERT_TRUE(write_to(*view.outer, "/a/f", "shared"));
-  EXPECT_EQ(read_of(*view.inner, "/f"), "shared");
-  EXPECT_EQ(view.inner->count(CacheCounter::file_hit), 1U);
 }
 
 // copy() creates missing parents. A concurrent removal of the parent must not leave a stale listing.

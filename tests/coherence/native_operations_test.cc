@@ -5,9 +5,10 @@
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -28,7 +29,7 @@ class NativeOperations : public HookedFixture {
       std::filesystem::create_directories(file.parent_path());
       std::ofstream(file, std::ios::binary) << content;
     }
-    hooked = std::make_shared<HookedFileSystem>(LocalFileSystem::open({.root_dir = dir_.path()}).value());
+    hooked = std::make_shared<HookedFileSystem>(as_file_system(LocalBackend::open({.root_dir = dir_.path()})).value());
     backend = hooked;
     open_over({}, {});
   }

@@ -3,10 +3,11 @@
 
 #include <filesystem>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -48,7 +49,7 @@ class OutsideChangesTest : public HookedFixture {
     put_in_backend("/d/same", "same");
   }
   static std::shared_ptr<FileSystem> local_at(const std::string& root) {
-    return LocalFileSystem::open({.root_dir = root, .durability = Durability::none}).value();
+    return as_file_system(LocalBackend::open({.root_dir = root, .durability = Durability::none})).value();
   }
   bool file_event(std::string_view path, bool renamed_into_place = false) {
     return cached->on_outside_change(path_of(path), /*is_directory=*/false, renamed_into_place);
@@ -173,17 +174,6 @@ TEST_F(OutsideChangesTest, SuspectedSubtreeIsRevalidatedOnce) {
   EXPECT_EQ(revalidated(), 1U);
   EXPECT_EQ(read("/d/f"), "edited");
   EXPECT_EQ(list("/d"), "f g same");
-}
-
-TEST_F(OutsideChangesTest, NestedMountStopsCachingWhenItsRootIsMovedOutside) {
-  mount.identity = backend->traits().identity;
-  mount.identity_prefix = "/d";
-  CachedFileSystem nested(local_at(dir.path() + "/d"), domain, mount);
-  EXPECT_EQ(text_of(nested.read(ctx, path_of("/f"), 0, 0)), "old");
-  std::filesystem::rename(dir.path() + "/d", dir.path() + "/moved");
-  EXPECT_TRUE(cached->on_outside_change(path_of("/d"), /*is_directory=*/true, false));
-  EXPECT_EQ(text_of(nested.read(ctx, path_of("/f"), 0, 0)), "old");
-  EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }
 
 }  // namespace

@@ -1,9 +1,10 @@
-// The cache applies its policy: path classes, size limits, write admission and per-account memory shares.
+// The cache applies its policy: path classes, size limits and per-account memory shares.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -132,38 +133,10 @@ TEST_F(CachePolicyTest, SizeLimitsApplyToFillsWritesAndListings) {
   EXPECT_FALSE(caches_listing("/many"));
 }
 
-TEST_F(CachePolicyTest, WritesOfUnreadFilesAreNotAdmitted) {
-  open_with({.write_admission = WriteAdmission::read_before});
-  EXPECT_TRUE(mkdir("/d"));
-  for (int i = 0; i < 50; ++i) EXPECT_TRUE(write(fmt::format("/d/import{}", i), "new"));
-  for (int i = 0; i < 50; ++i) EXPECT_FALSE(provider_holds(fmt::format("/d/import{}", i), ObjectKind::file));
-  EXPECT_TRUE(write("/d/.abstract.md", "short"));
-  EXPECT_TRUE(provider_holds("/d/.abstract.md", ObjectKind::file)) << "preferred names are always admitted";
-  // After a read, writes of the file are admitted.
-  EXPECT_EQ(read("/d/import1"), "new");
-  EXPECT_TRUE(write("/d/import1", "newer"));
-  EXPECT_TRUE(provider_holds("/d/import1", ObjectKind::file));
-  EXPECT_EQ(read("/d/import1"), "newer");
-}
-
-// This mount has not read the file, because another one filled it. The write must still delete the entry.
-TEST_F(CachePolicyTest, UnadmittedWriteDeletesTheOldEntry) {
-  open_with({.write_admission = WriteAdmission::read_before});
-  CachedMountConfig neighbour;
-  neighbour.mount_path = "/second";
-  CachedFileSystem second(backend, domain, neighbour);
-  put_in_backend("/d/f", "old");
-  EXPECT_EQ(text_of(second.read(ctx, path_of("/d/f"), 0, 0)), "old");
-  ASSERT_TRUE(provider_holds("/d/f", ObjectKind::file));
-  EXPECT_TRUE(write("/d/f", "new"));
-  EXPECT_FALSE(provider_holds("/d/f", ObjectKind::file));
-  EXPECT_EQ(read("/d/f"), "new");
-}
-
 // One account imports and rereads many files. Another account's working set must stay cached.
 TEST(AccountShare, ImportDoesNotEvictOtherAccounts) {
   const auto hit_rate_of_other_account = [](uint32_t share_percent) {
-    auto backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
+    auto backend = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
     auto provider = std::shared_ptr<CacheProvider>(
         EmbeddedProvider::create({.dram_bytes = 4 << 20, .account_share_percent = share_percent}).value());
     auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, provider);

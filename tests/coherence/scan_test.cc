@@ -5,12 +5,13 @@
 #include <functional>
 #include <random>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/scan/scan_plan.h"
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tests/support/as_file_system.h"
 #include "tools/stress/emulated_key_lister.h"
 
 namespace ragfs {
@@ -19,13 +20,15 @@ namespace {
 // A memfs with the listings of an object store. It counts the reads of the thread that created it.
 class ScannedStore final : public FileSystemWrapper {
  public:
-  ScannedStore() : FileSystemWrapper(MemFileSystem::open({}).value()), traits_(inner_->traits()) {
+  ScannedStore() : FileSystemWrapper(as_file_system(MemBackend::open({})).value()), traits_(inner_->traits()) {
     traits_.recursive_listing = traits_.listings_include_versions = traits_.implicit_directories = true;
     traits_.directory_times = false;
   }
   const FileSystemTraits& traits() const override { return traits_; }
   bool proves_content(std::string_view, std::string_view) const override { return has_content_hashes; }
-  Result<FileContent> read_file(const Context& ctx, PathView path) override { return counted().read_file(ctx, path); }
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
+    return counted().read_range(ctx, path, range);
+  }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return counted().stat(ctx, path); }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return counted().version(ctx, path);

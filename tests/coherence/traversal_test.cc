@@ -8,9 +8,10 @@
 #include <functional>
 #include <random>
 
-#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -68,7 +69,7 @@ class CachedTraversal : public HookedFixture {
   void open_over_directory(const CachedMountConfig& mount, std::shared_ptr<CacheProvider> custom_provider = nullptr) {
     root = (std::filesystem::temp_directory_path() / "ragfs_traversal_XXXXXX").string();
     ASSERT_NE(::mkdtemp(root.data()), nullptr);
-    auto local = LocalFileSystem::open({.root_dir = root, .durability = Durability::none});
+    auto local = as_file_system(LocalBackend::open({.root_dir = root, .durability = Durability::none}));
     ASSERT_TRUE(local) << local.error().text();
     hooked = std::make_shared<HookedFileSystem>(std::shared_ptr<FileSystem>(*std::move(local)));
     backend = hooked;
@@ -239,22 +240,13 @@ TEST_F(CachedTraversal, WarmGrepMakesNoBackendCalls) {
     EXPECT_EQ(hooked->calls(operation), 0U);
 }
 
-TEST_F(CachedTraversal, MountOptionsChooseCachedOrBackendWalks) {
-  CachedMountConfig mount;
-  mount.cached_walks = false;
-  open_over_directory(mount);
-  put_in_backend("/d/f.md", "needle\n");
-  hooked->forget_calls();
-  (void)cached->tree(ctx, path_of("/d"), {});
-  (void)cached->glob(ctx, path_of("/d"), "*", {});
-  (void)grep_text(*cached, path_of("/d"), {.pattern = "needle"});
-  for (const char* operation : {"tree", "glob", "grep"}) EXPECT_EQ(hooked->calls(operation), 1U) << operation;
-  open_over({}, cached_grep_config());
-  hooked->forget_calls();
-  (void)cached->tree(ctx, path_of("/d"), {});
-  (void)cached->glob(ctx, path_of("/d"), "*", {});
-  (void)grep_text(*cached, path_of("/d"), {.pattern = "needle"});
-  for (const char* operation : {"tree", "glob", "grep"}) EXPECT_EQ(hooked->calls(operation), 0U) << operation;
+TEST_F(CachedTraversal, CachedGrepDecidesWhetherGrepFills) {
+  for (const bool fills : {false, true}) {
+    open_hooked({}, fills ? cached_grep_config() : CachedMountConfig());
+    put_in_backend("/d/f.md", "needle\n");
+    for (int i = 0; i < 2; ++i) (void)grep_text(*cached, path_of("/d"), {.pattern = "needle"});
+    EXPECT_EQ(cached->count(CacheCounter::file_hit), fills ? 1U : 0U);
+  }
 }
 
 TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits) {

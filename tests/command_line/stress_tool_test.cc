@@ -5,12 +5,13 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/s3/s3_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/backends/s3/s3_backend.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "tests/command_line/program.h"
 #include "tests/s3/s3_server.h"
 #include "tests/sql/sql_server.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/build_paths.h"
 
 namespace ragfs::test {
@@ -106,8 +107,10 @@ TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
                          store.bucket, store.endpoint, store.prefix, store.access_key_id) +
                  sql_mount_line("postgresql", postgres) + sql_mount_line("mariadb", mariadb));
   const std::unique_ptr<FileSystem> backends[] = {
-      s3::S3FileSystem::open(store).value(), LocalFileSystem::open({.root_dir = dir_.file("tree")}).value(),
-      SqlFileSystem::open(sqlite).value(), SqlFileSystem::open(postgres).value(), SqlFileSystem::open(mariadb).value()};
+      as_file_system(s3::S3Backend::open(store)).value(),
+      as_file_system(LocalBackend::open({.root_dir = dir_.file("tree")})).value(),
+      as_file_system(SqlBackend::open(sqlite)).value(), as_file_system(SqlBackend::open(postgres)).value(),
+      as_file_system(SqlBackend::open(mariadb)).value()};
   const PathView kept = PathView::from_normal("/kept.md");
   for (const auto& backend : backends) ASSERT_TRUE(backend->write(Context(), kept, "kept", 0, WriteFlag::create));
   const auto run_on_mount = [&](const std::string& mount, const std::string& operations) {

@@ -84,8 +84,8 @@ inline BackendHarness make_s3_harness(s3_test::S3Server::Kind store, bool is_ver
   const s3_test::S3Server& server = s3_test::S3Server::shared(store);
   s3::S3Config config = is_versioned ? server.versioned_config() : server.fresh_config();
   if (store == s3_test::S3Server::Kind::seaweedfs) {
-    config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
-    config.encoded_chars += '\\';      // as docs/guides/s3.md advises
+    config.stall_timeout_ms = 60'000;         // a new SeaweedFS master delays the first write by up to 15 s
+    config.normalize_encoding_chars += '\\';  // as docs/guides/s3.md advises
   }
   return {.dir = nullptr, .fs = as_file_system(s3::S3Backend::open(config)).value()};
 }

@@ -89,8 +89,8 @@ TEST_P(ProviderFaults, CacheFallsBackToTheBackend) {
   config.guard.operation_timeout_ms = kShortMs;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 10;
-  config.retry_first_ms = 1;
-  config.retry_max_ms = 10;
+  config.invalidation.retry_first_ms = 1;
+  config.invalidation.retry_max_ms = 10;
   const auto domain = std::make_shared<CoherenceDomain>(config, harness_.provider);
   CachedFileSystem cached(backend, domain, CachedMountConfig{});
   const Context ctx;

@@ -5,10 +5,11 @@
 #include <cerrno>
 #include <filesystem>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/faults/disk_faults_fixture.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::faults {
 namespace {
@@ -34,7 +35,7 @@ class TreeOverDisk : public DiskFaults {
     provider_.reset();
     provider_ = EmbeddedProvider::create(config, files_).value();
     if (backend_ == nullptr) {
-      backend_ = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
+      backend_ = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
       for (int i = 0; i < kFiles; ++i) write(*backend_, i);
     }
     CoherenceConfig coherence;

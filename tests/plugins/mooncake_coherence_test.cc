@@ -5,12 +5,13 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/mooncake_cluster.h"
 #include "tests/redis/outage_run.h"
+#include "tests/support/as_file_system.h"
 
 namespace ragfs::engine_test {
 namespace {
@@ -123,7 +124,7 @@ TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
   config.guard.operation_timeout_ms = 5'000;
   config.default_ttl_ms = 600'000;
   const auto domain = std::make_shared<CoherenceDomain>(config, store.provider());
-  CachedFileSystem files(MemFileSystem::open({}).value(), domain, {});
+  CachedFileSystem files(as_file_system(MemBackend::open({})).value(), domain, {});
   std::vector<Path> paths;
   for (int i = 0; i < 50; ++i) paths.push_back(Path::parse("/f" + std::to_string(i)).value());
   for (const Path& path : paths) ASSERT_TRUE(files.write(Context(), path, "removed", 0, WriteFlag::create));

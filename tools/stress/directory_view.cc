@@ -68,8 +68,8 @@ Result<Bytes> DirectoryView::read(const Context& ctx, PathView path, uint64_t of
   return translate(path, [&](PathView p) { return inner_->read(ctx, p, offset, size); });
 }
 
-Result<FileContent> DirectoryView::read_file(const Context& ctx, PathView path) {
-  return translate(path, [&](PathView p) { return inner_->read_file(ctx, p); });
+Result<FileContent> DirectoryView::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  return translate(path, [&](PathView p) { return inner_->read_range(ctx, p, range); });
 }
 
 Result<WriteResult> DirectoryView::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,

@@ -26,7 +26,7 @@ class DirectoryView final : public FileSystem {
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
-  Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,

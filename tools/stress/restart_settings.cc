@@ -3,9 +3,10 @@
 #include <filesystem>
 #include <utility>
 
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tests/support/as_file_system.h"
 #include "tools/stress/file_provider.h"
 
 namespace ragfs::stress {
@@ -15,7 +16,7 @@ Result<std::shared_ptr<FileSystem>> open_persistent_database(const std::string& 
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
-  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, backdated_clock());
+  auto opened = as_file_system(SqlBackend::open(config, backdated_clock()));
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
@@ -30,7 +31,6 @@ Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
   config.max_objects = 128;
   config.disk = SecondTierConfig{
       .disks = {{.directory = disk, .capacity_bytes = 8 << 20, .bucket_bytes = 256 << 10, .min_free_bytes = 0}},
-      .admit_all = true,
       .promote_hits = 1,
       .flush_ms = 3};
   Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
@@ -46,7 +46,7 @@ Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir
   config.root_dir = dir + "/files";
   std::error_code ignored;  // open() reports a missing directory
   std::filesystem::create_directories(config.root_dir, ignored);
-  Result<std::unique_ptr<LocalFileSystem>> opened = LocalFileSystem::open(config);
+  auto opened = as_file_system(LocalBackend::open(config));
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }

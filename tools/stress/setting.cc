@@ -7,9 +7,10 @@
 #include <iterator>
 #include <utility>
 
-#include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/restart_settings.h"
 #include "tools/stress/scratch.h"
@@ -37,7 +38,7 @@ const Clock& backdated_clock() {
 namespace {
 
 Result<std::shared_ptr<FileSystem>> open_memory() {
-  Result<std::unique_ptr<MemFileSystem>> opened = MemFileSystem::open({}, backdated_clock());
+  auto opened = as_file_system(MemBackend::open({}, backdated_clock()));
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
@@ -49,7 +50,7 @@ Result<std::shared_ptr<FileSystem>> open_database() {
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = (*scratch)->path() + "/tree.db";
-  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, backdated_clock());
+  auto opened = as_file_system(SqlBackend::open(config, backdated_clock()));
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(
       opened->release(), [directory = *scratch](FileSystem* opened) { std::unique_ptr<FileSystem>(opened).reset(); });
@@ -78,7 +79,6 @@ Result<std::shared_ptr<CacheProvider>> small_embedded_with_disk() {
                                             .capacity_bytes = 2 << 20,
                                             .bucket_bytes = 256 << 10,
                                             .min_free_bytes = 0}},
-                                 .admit_all = true,
                                  .promote_hits = 1,
                                  .flush_ms = 3};
   Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
@@ -122,8 +122,8 @@ StressSetting base(std::string name) {
   setting.provider_faults = kProviderFaults;
   setting.backend_faults = kBackendFaults;
   setting.domain.guard.failures_to_open = 1'000'000;  // faults reach the protocol instead of opening the breaker
-  setting.domain.retry_first_ms = 1;
-  setting.domain.retry_max_ms = 20;
+  setting.domain.invalidation.retry_first_ms = 1;
+  setting.domain.invalidation.retry_max_ms = 20;
   return setting;
 }
 
@@ -183,7 +183,7 @@ void add_in_process_settings(std::vector<StressSetting>& settings) {
   StressSetting embedded = base("embedded");
   embedded.provider = small_embedded;
   embedded.provider_faults = {};
-  embedded.domain.sweep_interval_ms = 50;
+  embedded.domain.invalidation.sweep_interval_ms = 50;
   settings.push_back(embedded);
 
   StressSetting disk = embedded;
@@ -249,9 +249,9 @@ std::vector<StressSetting> make_settings() {
   StressSetting small = base("small-tables");
   small.domain.max_direct_reads = 2;
   small.domain.inflight.max_flights = 3;
-  small.domain.max_pending = 32;
-  small.domain.sweep_interval_ms = 20;
-  small.domain.sweep_records = 8;
+  small.domain.invalidation.max_pending = 32;
+  small.domain.invalidation.sweep_interval_ms = 20;
+  small.domain.invalidation.sweep_records = 8;
   settings.push_back(small);
 
   StressSetting two = base("two-mounts-strict");

@@ -9,7 +9,7 @@
 #include <map>
 #include <utility>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
@@ -18,6 +18,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
+#include "tests/support/as_file_system.h"
 #include "tools/stress/emulated_key_lister.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/setting.h"
@@ -50,7 +51,7 @@ struct Actor {
 };
 
 // A write that reached the backend after its intent may have expired. Readers no longer bypass the cache, so they may
-// get the old state until the write returns. The guarantee allows this, but the oracle does not.
+// get the old state until the write returns. The guarantee allows this.
 struct OverdueWrite {
   size_t thread = 0;
   uint64_t applied = 0;            // the oracle's sequence number at the end of the backend's change
@@ -86,10 +87,9 @@ CoherenceConfig domain_config(const Script& script) {
   CoherenceConfig config;
   if (script.has(Trait::expires)) config.default_ttl_ms = kScriptAgeMs;
   config.guard.failures_to_open = 1'000'000;  // keep the circuit breaker closed, so that faults reach the protocol
-  config.sweep_interval_ms = 0;
-  config.retry_first_ms = 10;
+  config.invalidation.sweep_interval_ms = 0;
+  config.invalidation.retry_first_ms = 10;
   config.hot_keys = false;
-  config.verify_inherited = script.revalidates() || script.has(Trait::restarts);
   return config;
 }
 
@@ -109,6 +109,7 @@ class Simulation {
       : script_(script), scheduler_(script.seed), layout_(script_layout(oracle_)) {
     scheduler_.set_priority(kDriverPriority);
     current_actor = &driver_;
+    oracle_.allow_stale_if(std::bind_front(&Simulation::missed_only_overdue_writes, this));
   }
   ~Simulation() {
     PausePoints::clear();
@@ -142,6 +143,7 @@ class Simulation {
   void run_thread(Actor& actor, const std::vector<Step>& steps);
   void run_step(const Step& step, size_t reader);
   void record_violation(std::optional<Violation> violation);
+  bool missed_only_overdue_writes(const Violation& stale) const;
   // Once kScriptAgeMs has passed since the last external edit, makes the oracle reject the older content.
   void expire_external_edits();
   // Records a visit to `point`, pauses the thread if the script says so, and returns the fault to inject, if any.
@@ -171,7 +173,7 @@ class Simulation {
 };
 
 Result<void> Simulation::create_backend_and_provider() {
-  Result<std::unique_ptr<MemFileSystem>> memory = MemFileSystem::open({}, backdated_clock());
+  auto memory = as_file_system(MemBackend::open({}, backdated_clock()));
   if (!memory) return std::unexpected(std::move(memory.error()));
   const std::shared_ptr<FileSystem> files = *std::move(memory);
   if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
@@ -232,19 +234,21 @@ std::optional<Effect> Simulation::reach(std::string_view point) {
 
 void Simulation::record_violation(std::optional<Violation> violation) {
   if (killed_) return;  // a killed process returns no results
-  if (!violation || report_.violation) return;
+  if (!report_.violation) report_.violation = std::move(violation);
+}
+
+bool Simulation::missed_only_overdue_writes(const Violation& stale) const {
   const auto was_in_progress = [&](uint64_t change) {
     const auto write = std::ranges::find(overdue_writes_, change, &OverdueWrite::applied);
-    return write != overdue_writes_.end() && violation->start < write->returned;
+    return write != overdue_writes_.end() && stale.start < write->returned;
   };
-  if (!violation->missed.empty() && std::ranges::all_of(violation->missed, was_in_progress)) return;
-  report_.violation = std::move(violation);
+  return std::ranges::all_of(stale.missed, was_in_progress);
 }
 
 void Simulation::run_step(const Step& step, size_t reader) {
   const uint64_t number = step.op.number;
   const bool needs_cache = step.kind == StepKind::operation || step.kind == StepKind::drain ||
-                           step.kind == StepKind::sweep || step.kind == StepKind::new_epoch ||
+                           step.kind == StepKind::sweep || step.kind == StepKind::flush ||
                            step.kind == StepKind::suspect;
   if (needs_cache && nodes_.empty()) return;
   const Node* const node = needs_cache ? &nodes_[(reader + 1) % nodes_.size()] : nullptr;
@@ -259,7 +263,7 @@ void Simulation::run_step(const Step& step, size_t reader) {
     case StepKind::lose_writes: return provider_->fail_over(number, true);
     case StepKind::resurrect: return provider_->resurrect(number);
     case StepKind::evict: return provider_->evict();
-    case StepKind::new_epoch: return (void)node->domain->new_epoch();
+    case StepKind::flush: return (void)node->domain->flush();
     case StepKind::suspect: return node->cached->suspect(PathView());
     case StepKind::trim_log: return log_ ? log_->trim() : void();
     case StepKind::provider_down: return provider_->set_down(true);
@@ -334,7 +338,9 @@ void Simulation::start_process(const ScriptRun& run) {
   provider_->set_client_dead(false);
   provider_->set_down(run.start_mode == StartMode::bypassed);
   current_actor = nullptr;  // attribute the startup calls to thread 0
-  scheduler_.set_new_thread_priority(run.late_background ? kLateBackgroundPriority : kBackgroundPriority);
+  const int background = run.late_background ? kLateBackgroundPriority : kBackgroundPriority;
+  scheduler_.set_new_thread_priority(background);
+  scheduler_.set_new_thread_priority("ragfs-cleanup", background);  // InvalidationWorker starts its thread on demand
   if (script_.has(Trait::two_nodes)) {
     if (!log_) log_ = std::make_shared<SharedLog>();  // it outlives the run, as if a third node kept it
     nodes_.push_back(start_node(run));
@@ -377,7 +383,7 @@ void Simulation::simulate_run(const ScriptRun& run) {
     Actor& actor = *actors_.back();
     actor.thread = actors_.size();
     scheduler_.set_new_thread_priority(kScriptThreadPriority - static_cast<int>(actor.thread));
-    threads_.emplace_back([this, &actor, &steps] { run_thread(actor, steps); });
+    threads_.emplace_back("script", [this, &actor, &steps] { run_thread(actor, steps); });
   }
   // A scanner's thread starts with the first fill.
   const int background = run.late_background ? kLateBackgroundPriority : kBackgroundPriority;

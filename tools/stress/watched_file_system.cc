@@ -26,7 +26,7 @@ WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle
   if (faults_.any_timeouts()) traits_.late_apply_bound_ms = faults_.late_apply_bound_ms;
   traits_.recursive_listing = traits_.recursive_listing || faults_.recursive_listing;
   traits_.listings_include_versions = traits_.listings_include_versions || faults_.recursive_listing;
-  if (!faults_.manual_delay) delay_thread_ = Thread([this] { run_delayed_calls(); });
+  if (!faults_.manual_delay) delay_thread_ = Thread("delayed-calls", [this] { run_delayed_calls(); });
 }
 
 WatchedFileSystem::~WatchedFileSystem() {
@@ -331,8 +331,8 @@ Result<Bytes> WatchedFileSystem::read(const Context& ctx, PathView path, uint64_
   return run_read([&] { return inner_->read(ctx, path, offset, size); });
 }
 
-Result<FileContent> WatchedFileSystem::read_file(const Context& ctx, PathView path) {
-  return run_read([&] { return inner_->read_file(ctx, path); });
+Result<FileContent> WatchedFileSystem::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  return run_read([&] { return inner_->read_range(ctx, path, range); });
 }
 
 FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path) {

@@ -5,12 +5,13 @@
 #include <future>
 #include <thread>
 
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/locks/leases/lock_names.h"
+#include "tests/support/as_file_system.h"
 #include "tests/support/fake_file_system.h"
 
 namespace ragfs {
@@ -22,7 +23,7 @@ constexpr int64_t kExpireMs = 30'000;
 class FileLeaseStoreTest : public testing::Test {
  protected:
   void SetUp() override {
-    auto opened = MemFileSystem::open(MemConfig());
+    auto opened = as_file_system(MemBackend::open(MemConfig()));
     ASSERT_TRUE(opened.has_value());
     mem_ = std::shared_ptr<FileSystem>(std::move(*opened));
     for (const auto& table : {our_table_, their_table_}) {
@@ -105,7 +106,7 @@ class CaseA16LockFiles : public testing::Test {
   static std::string take_over(const std::string& text, int64_t age_ms) {
     const ManualClock clock(Clock::system().wall_ns() - age_ms * kNsPerMs);
     auto tree = std::make_shared<MountTable>();
-    std::shared_ptr<FileSystem> mem = MemFileSystem::open(MemConfig(), clock).value();
+    std::shared_ptr<FileSystem> mem = as_file_system(MemBackend::open(MemConfig(), clock)).value();
     EXPECT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
     const std::string file = sidecar_lock_path("/local/f");
     EXPECT_TRUE(
@@ -290,7 +291,7 @@ TEST(FileLeaseRenewal, RenewedTokenIsNotTrustedBeforeTheConflictSearch) {
   const int64_t future_ns = Clock::system().wall_ns() + 3'600'000 * kNsPerMs;
   const ManualClock clock(future_ns);
   auto tree = std::make_shared<MountTable>();
-  std::shared_ptr<FileSystem> mem = MemFileSystem::open(MemConfig(), clock).value();
+  std::shared_ptr<FileSystem> mem = as_file_system(MemBackend::open(MemConfig(), clock)).value();
   ASSERT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
   FileLeaseStore files(tree, tree, /*expire_ms=*/400);
   const FileLeaseStore::Requests held{{"/local", true, {}}};
