@@ -8,7 +8,7 @@
 namespace ragfs::bench {
 
 MountConfig local_mount(const std::string& directory) {
-  return {.type = "localfs", .local_dir = directory, .durability = "none"};
+  return {.type = "localfs", .local_dir = directory, .durability = "none", .revalidate_ms = 3'600'000};
 }
 
 CacheConfig memory_cache(uint64_t dram_bytes) {

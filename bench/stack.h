@@ -12,7 +12,8 @@
 
 namespace ragfs::bench {
 
-// A localfs mount of an existing directory. It does not sync its files.
+// A localfs mount of an existing directory. It does not sync its files, and no entry becomes due for revalidation
+// during a run.
 MountConfig local_mount(const std::string& directory);
 
 CacheConfig memory_cache(uint64_t dram_bytes);
