@@ -69,7 +69,8 @@ void measure_s3(const Options& options, Report& report) {
   mount.s3.bucket = S3Server::kBucket;
   mount.s3.prefix = "bench";
   mount.s3.access_key_id = S3Server::kAccessKey;
-  mount.s3.given_secret_access_key = S3Server::kSecretKey;
+  mount.s3.secret_access_key_env = "RAGFS_BENCH_S3_SECRET";
+  ::setenv(mount.s3.secret_access_key_env.c_str(), S3Server::kSecretKey, 1);
   mount.watch = false;  // the requests of background scans would be counted
   fill(server, mount.s3.prefix, objects);
   const Context ctx;
