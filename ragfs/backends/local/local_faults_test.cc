@@ -28,7 +28,7 @@ constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "p
                                   "readlinkat",      "ftruncate", "futimens", "fchmod", "fdatasync",  "fsync",
                                   "try_lock",        "mkdirat",   "unlinkat", "linkat", "renameat2",  "flistxattr"};
 
-struct Operation {
+struct TestedCall {
   const char* name;
   std::function<Error(FileSystem&, const Context&)> run;  // ErrorCode::cancelled stands for success
 };
@@ -41,7 +41,7 @@ Error error_of(Result<T> result) {
 PathView as_path(std::string_view text) { return PathView::from_normal(text); }
 
 // After each operation, /d/f must hold its old contents or the complete result of the write.
-std::vector<Operation> operations() {
+std::vector<TestedCall> operations() {
   return {
       {"create", [](auto& fs, auto& ctx) { return error_of(fs.create(ctx, as_path("/d/new"))); }},
       {"mkdir", [](auto& fs, auto& ctx) { return error_of(fs.mkdir(ctx, as_path("/d/newdir"), 0755)); }},
@@ -112,7 +112,7 @@ TEST_F(LocalFaults, FallsBackWhenNoatimeIsDenied) {
 TEST_F(LocalFaults, EveryFailedCallIsReportedAndLeavesOldOrNewContent) {
   const size_t fds_before = files.open_fds();
   int injected = 0;
-  for (const Operation& operation : operations()) {
+  for (const TestedCall& operation : operations()) {
     for (const char* call : kCalls) {
       for (int nth = 0;; ++nth) {
         SCOPED_TRACE(std::string(operation.name) + ": " + call + " #" + std::to_string(nth));
@@ -150,7 +150,7 @@ TEST_F(LocalFaults, EveryFailedCallIsReportedAndLeavesOldOrNewContent) {
 }
 
 TEST_F(LocalFaults, RetriesInterruptedCalls) {
-  for (const Operation& operation : operations()) {
+  for (const TestedCall& operation : operations()) {
     for (const char* call : kCalls) {
       if (std::string_view(call) == "close") continue;  // close must not be retried after EINTR
       SCOPED_TRACE(std::string(operation.name) + ": " + call);
