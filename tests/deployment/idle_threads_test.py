@@ -10,7 +10,6 @@ import pytest
 
 from ragfs_server import Server
 from s3_deployed import endpoint, put_objects, send, use_keys
-from s3_test import minio  # noqa: F401: minio is a fixture
 from support import wait_until
 
 # 12 on two cores. The server has an event loop for each core, up to 8.

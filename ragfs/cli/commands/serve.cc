@@ -7,14 +7,14 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <chrono>
 #include <cstdlib>
-#include <future>
 #include <initializer_list>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/thread.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
@@ -81,12 +81,16 @@ void limit_retained_memory() {
 // cache is that of a crash, which both tolerate.
 void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console, Log& log) {
   constexpr int64_t kCancelMarginMs = 1'000;
-  auto drained = std::async(std::launch::async, [&] { return server.stop(Deadline::in_ms(drain_timeout_ms)); });
-  if (drained.wait_for(std::chrono::milliseconds(drain_timeout_ms + kCancelMarginMs)) == std::future_status::timeout) {
+  OneShotEvent stopped;
+  Thread watchdog;  // if it cannot be started, the shutdown has no time limit
+  (void)watchdog.start("ragfs-shutdown", [&] {
+    if (stopped.wait_until(Deadline::in_ms(drain_timeout_ms + kCancelMarginMs))) return;
     log.write(LogLevel::warn, "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
     std::_Exit(static_cast<int>(console.finish(ExitCode::ok)));
-  }
-  if (!drained.get()) log.write(LogLevel::warn, "some requests were cancelled at server.drain_timeout_ms");
+  });
+  const bool drained = server.stop(Deadline::in_ms(drain_timeout_ms));
+  stopped.set();
+  if (!drained) log.write(LogLevel::warn, "some requests were cancelled at server.drain_timeout_ms");
 }
 
 }  // namespace

@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <cerrno>
 #include <deque>
-#include <system_error>
 #include <utility>
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
+#include "ragfs/base/thread_pool.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
@@ -43,19 +43,15 @@ class TreeCopy {
       const MutexLock lock(mutex_);
       directories_.push_back(std::move(root));
     }
-    std::vector<Thread> threads;
-    try {
-      while (threads.size() < options_.jobs) threads.emplace_back([this] { work(); });
-      if (progress.enabled()) threads.emplace_back([&] { count_files(source); });
-    } catch (const std::system_error& error) {
-      if (threads.empty()) {  // otherwise continue with fewer threads
-        const Error failure{ErrorCode::io, fmt::format("cannot start a thread: {}", error.what())};
-        return {.failed = 1, .stopped = true, .code = session_.console().report(options_.command, failure)};
+    ThreadPool workers({.name = "ragfs-copy", .max_threads = options_.jobs}, [this] { work(); });
+    for (size_t i = 0; i < options_.jobs; ++i) {
+      if (auto woken = workers.wake(); !woken) {
+        return {.failed = 1, .stopped = true, .code = session_.console().report(options_.command, woken.error())};
       }
     }
-    const CopyCounts counts = report_until_done(progress);
-    threads.clear();
-    return counts;
+    Thread counter;  // without it, the progress has no total
+    if (progress.enabled()) (void)counter.start("ragfs-count", [&] { count_files(source); });
+    return report_until_done(progress);
   }
 
  private:

@@ -7,7 +7,6 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
-#include <system_error>
 #include <utility>
 
 #include "ragfs/fs/stats_file_system.h"
@@ -67,8 +66,10 @@ std::optional<Error> write_failure(const Instance& instance, const std::string& 
                fmt::format("{} in a row; the last error was: {}", count, kind_label(failed.last_code))};
 }
 
+}  // namespace
+
 // Writes the lines of the monitor's thread.
-class StateLog {
+class HealthMonitor::StateLog {
  public:
   explicit StateLog(const Instance& instance) : instance_(instance) {
     const CacheReport cache = instance.cache_report();  // other clients of the process may have used the cache
@@ -114,8 +115,6 @@ class StateLog {
   bool is_down_ = false;
   uint64_t breaker_openings_ = 0;
 };
-
-}  // namespace
 
 // A component that is probed.
 struct HealthMonitor::Target {
@@ -163,29 +162,24 @@ struct HealthMonitor::Target {
 HealthMonitor::HealthMonitor(const Instance& instance)
     : instance_(instance),
       created_ms_(unix_time_ms()),
-      fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS { abandon(&thread_); }) {}
+      task_("ragfs-health", [this] { return tick(); }),
+      fork_guard_([this] { abandon(&state_log_); }) {}
 
 HealthMonitor::~HealthMonitor() { stop(); }
 
 void HealthMonitor::start(Polling polling) {
-  const ForkSafeLock lock(mutex_);
-  if (thread_.joinable() || stopped_.is_set()) return;
-  try {
-    thread_ = Thread([this, polling] { run(polling); });
-  } catch (const std::system_error&) {
-    // The process is at its limit of threads. Files can be served without the monitor.
-  }
+  if (task_.has_thread()) return;
+  polling_ = polling;
+  (void)task_.wake();  // files can be served without the monitor
 }
 
 void HealthMonitor::stop() {
-  stopped_.set();
-  Thread thread;
-  Targets targets;  // destroyed without the lock, because a probe waits for its check
-  {
-    const ForkSafeLock lock(mutex_);
-    thread = std::move(thread_);
+  if (!stopped_.exchange(true)) {
+    const bool was_started = task_.has_thread();
+    task_.stop();
+    if (was_started) tick();  // a short-lived process would lose the changes since the previous tick
   }
-  if (thread.joinable()) thread.join();
+  Targets targets;  // destroyed without the lock, because a probe waits for its check
   const ForkSafeLock lock(mutex_);
   targets.swap(targets_);
 }
@@ -228,7 +222,7 @@ HealthReport HealthMonitor::report() const { return report(instance_.cache_repor
 HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const std::vector<MountStatus> mounts = instance_.mounts();
   const bool has_provider = cache.configured && instance_.is_caching();
-  const std::vector<ProviderDisk> disks = instance_.disks().value_or(std::vector<ProviderDisk>());
+  const std::vector<ProviderDisk>& disks = cache.disks;
   HealthReport report;
   const ForkSafeLock lock(mutex_);
   const Targets targets = targets_;  // a copy: the thread-safety analysis does not follow the lock into a lambda
@@ -274,20 +268,21 @@ HealthReport HealthMonitor::check_now(Deadline deadline) {
   return report();
 }
 
-void HealthMonitor::run(Polling polling) {
-  StateLog state_log(instance_);
-  // The last iteration, after stop(), logs the changes since the previous tick. A short-lived process would lose them.
-  for (bool is_last = false; !is_last;) {
-    is_last = stopped_.wait_until(Deadline::in_ms(kHealthTickMs));
-    try {
-      if (!is_last) start_due_probes(polling);
-      const CacheReport cache = instance_.cache_report();
-      const HealthReport current = report(cache);
-      state_log.write(record_changes(current), current, cache);
-    } catch (const std::exception&) {
-      // Out of memory. The next tick tries again.
+Deadline HealthMonitor::tick() {
+  try {
+    const bool is_first = state_log_ == nullptr;
+    if (is_first) state_log_ = std::make_unique<StateLog>(instance_);
+    if (!stopped_) {
+      if (is_first) return Deadline::in_ms(kHealthTickMs);  // the states at the start may not have settled
+      start_due_probes(polling_);
     }
+    const CacheReport cache = instance_.cache_report();
+    const HealthReport current = report(cache);
+    state_log_->write(record_changes(current), current, cache);
+  } catch (const std::exception&) {
+    // Out of memory. The next tick tries again.
   }
+  return Deadline::in_ms(kHealthTickMs);
 }
 
 void HealthMonitor::start_due_probes(Polling polling) {

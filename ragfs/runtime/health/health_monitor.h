@@ -7,6 +7,7 @@
 // report() and check_now().
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -14,9 +15,8 @@
 #include <vector>
 
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/base/thread.h"
 #include "ragfs/context.h"
 #include "ragfs/runtime/health/health_report.h"
 
@@ -50,6 +50,7 @@ class HealthMonitor {
   HealthReport check_now(Deadline deadline);
 
  private:
+  class StateLog;
   struct Target;
   using Targets = std::vector<std::shared_ptr<Target>>;
   struct KnownState {
@@ -61,18 +62,20 @@ class HealthMonitor {
   // Adds a target for each new component, removes those of unmounted backends, and returns all.
   Targets update_targets();
   HealthReport report(const CacheReport& cache) const;
-  void run(Polling polling);
+  Deadline tick();
   void start_due_probes(Polling polling);
   // Stores the states of `report`, and returns the components whose state or reason has changed.
   std::vector<ComponentHealth> record_changes(const HealthReport& report);
 
   const Instance& instance_;
   const int64_t created_ms_;  // Unix time
-  OneShotEvent stopped_;
+  std::atomic<bool> stopped_{false};
+  std::atomic<Polling> polling_{Polling::periodic};
+  std::unique_ptr<StateLog> state_log_;  // used only by tick()
   mutable Mutex mutex_;
   Targets targets_ RAGFS_GUARDED_BY(mutex_);
   std::map<std::string, KnownState> known_ RAGFS_GUARDED_BY(mutex_);  // by ComponentHealth::subject()
-  Thread thread_ RAGFS_GUARDED_BY(mutex_);
+  PeriodicTask task_;
   const ForkGuard fork_guard_;
 };
 

@@ -1,18 +1,11 @@
 #include "ragfs/runtime/health/health_probe.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 
 #include <atomic>
-#include <cerrno>
 #include <exception>
-#include <system_error>
 #include <utility>
 
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/s3/s3_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
-#include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/one_shot_event.h"
@@ -25,37 +18,12 @@ namespace {
 constexpr int64_t kOverdueMarginMs = 500;
 constexpr int64_t kInterruptTimeoutMs = 1'000;
 
-Result<void> reach_storage(FileSystem& backend, Deadline deadline) {
-  Context context;
-  context.deadline = deadline;
-  if constexpr (feature::kS3.built) {
-    // A GET of a key that does not exist. A listing costs ten times as much, and a HEAD cannot tell a missing bucket
-    // from a missing key.
-    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) {
-      const s3::Bucket& bucket = store->bucket();
-      std::string key = fmt::format("{}{}health", bucket.endpoint().key_base, s3::kReservedPrefix);
-      return drop_value(bucket.parse_get(bucket.send(context, s3::Bucket::get_request(std::move(key), 0, 0))));
-    }
-  }
-  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend)) local->root().follow();
-  if (auto* database = dynamic_cast<SqlFileSystem*>(&backend)) {
-    const Result<FileInfo> root = backend.stat(context, PathView());
-    if (!root || !database->are_writes_blocked(deadline)) return drop_value(root);
-    return fail(ErrorCode::read_only, "another session holds the database's write lock");
-  }
-  if (backend.traits().type != "queuefs") return drop_value(backend.stat(context, PathView()));
-  // queuefs answers for its root without asking its store.
-  const Result<FileInfo> queue = backend.stat(context, PathView::from_normal("/ragfs-health"));
-  if (queue || queue.error().code == ErrorCode::not_found) return {};
-  return std::unexpected(queue.error());
-}
-
 }  // namespace
 
-HealthCheck backend_check(std::weak_ptr<FileSystem> backend) {
+HealthCheck backend_check(std::weak_ptr<Backend> backend) {
   return [weak = std::move(backend)](Deadline deadline) {
-    const std::shared_ptr<FileSystem> mounted = weak.lock();
-    return mounted == nullptr ? Result<void>() : reach_storage(*mounted, deadline);
+    const std::shared_ptr<Backend> mounted = weak.lock();
+    return mounted == nullptr ? Result<void>() : mounted->health(deadline);
   };
 }
 
@@ -103,15 +71,10 @@ void HealthProbe::start() {
   if (run_ != nullptr) previous_ = run_->outcome;
   const auto run = std::make_shared<Run>();
   run->overdue = Deadline::in_ms(timeout_ms_ + kOverdueMarginMs);
-  try {
-    Thread next([run, check = check_, timeout_ms = timeout_ms_] { run->execute(check, Deadline::in_ms(timeout_ms)); });
-    // The finished thread may still need a DeferFork to exit, so it must not be joined under this lock.
-    if (thread_.joinable()) thread_.detach();
-    thread_ = std::move(next);
-    run_ = run;
-  } catch (const std::system_error&) {
-    // The process is at its limit of threads. The previous result stays in effect.
-  }
+  // The finished thread may still need a DeferFork to exit, so it must not be joined under this lock.
+  if (thread_.joinable()) thread_.detach();
+  const auto execute = [run, check = check_, ms = timeout_ms_] { run->execute(check, Deadline::in_ms(ms)); };
+  if (thread_.start("ragfs-probe", execute)) run_ = run;  // otherwise the previous result stays in effect
 }
 
 void HealthProbe::wait(Deadline deadline) const {

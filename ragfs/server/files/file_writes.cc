@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/backoff.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/fs/data_source.h"
@@ -11,6 +12,7 @@
 namespace ragfs::server {
 namespace {
 
+constexpr Backoff kSwapBackoff(/*first_ms=*/2, /*max_ms=*/1'000);
 constexpr int kMaxSwapAttempts = 11;             // about 2 s of backoff in total
 constexpr uint64_t kBytesPerTimeout = 64 << 20;  // a spooled upload gets request_timeout_ms for each such part
 
@@ -53,7 +55,7 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
   }
   if (attempt == 0) return {};
   // The event is never set, so this is a sleep.
-  OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ms(int64_t{1} << attempt)));
+  OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ns(kSwapBackoff.delay_ns(attempt))));
   return {};
 }
 

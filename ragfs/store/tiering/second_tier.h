@@ -24,9 +24,9 @@
 #include <vector>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/store/memory/memory_tier.h"
 #include "ragfs/store/tiering/shard_set.h"
-#include "ragfs/base/periodic_task.h"
 
 namespace ragfs {
 
