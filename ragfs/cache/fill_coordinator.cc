@@ -6,6 +6,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/scan/listing_version.h"
@@ -30,23 +31,6 @@ void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
 void normalize_listing(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& entry) { return is_internal_lock_name(entry.name); });
   sort_entries(entries);
-}
-
-EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
-                            const DomainClock& clock) {
-  EnvelopeInfo info;
-  info.kind = kind;
-  info.identity_hash = at.backend->identity_hash;
-  info.epoch = start.stamp.epoch;
-  info.stamp = start.stamp.position;
-  info.filled_at_ns = start.time_ns;
-  info.expires_at_ns = clock.expiry_ns(start.time_ns);
-  info.size = meta.size;
-  info.mtime_ns = meta.mtime_ns;
-  info.mode = meta.mode;
-  info.path = at.path.text();
-  info.version = meta.version;
-  return info;
 }
 
 // Outcome of single-flight admission: another caller's result, or permission to read the backend.
@@ -261,8 +245,7 @@ Result<FileContent> FillCoordinator::read_prefix(const Context& ctx, MountState&
   return prefix;
 }
 
-Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const MountState& mount,
-                                                    const CachePath& target, int64_t ttl_ms,
+Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
                                                     const std::function<Result<Bytes>()>& read_backend) {
   const ReadStart fill = begin_fill(target, ctx.deadline);
   Result<Bytes> result = read_backend();

@@ -46,10 +46,6 @@ struct ListedVersion {
   ReadStart start;  // of the listing
 };
 
-// The envelope fields of an entry. The result points into `at` and `meta`.
-EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
-                            const DomainClock& clock);
-
 struct Prefetched {
   uint64_t bytes = 0;
   bool filled = false;  // by this call; false if it joined another read
@@ -75,8 +71,8 @@ class FillCoordinator {
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                 size_t max_requests);
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
-  Result<Bytes> read_caching_absence(const Context& ctx, const MountState& mount, const CachePath& target,
-                                     int64_t ttl_ms, const std::function<Result<Bytes>()>& read_backend);
+  Result<Bytes> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
+                                     const std::function<Result<Bytes>()>& read_backend);
   // True if the backend still has the version of `entry`, which is then confirmed or stored again.
   // `listed`, if present, saves the backend call. The entry then takes the stamp and the age of that listing.
   bool revalidate(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,

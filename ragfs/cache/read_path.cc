@@ -97,7 +97,7 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& targe
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (policy.negative_ttl_ms == 0) return read_backend();
   if (policy.may_hit && is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
-  return fills_.read_caching_absence(ctx, mount_, target, policy.negative_ttl_ms, read_backend);
+  return fills_.read_caching_absence(ctx, target, policy.negative_ttl_ms, read_backend);
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target, FileMeta* meta) {
@@ -109,10 +109,10 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target, F
 // Asking for the size first would cost a request, so the range is extended to cover any small file. A hint records that
 // this was useless, and later ranges of that file are read as they are.
 Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  const uint64_t limit =
-      std::min(kMaxRangeFillBytes, mount_.policy().cache_policy(target.path, CacheOp::read, ctx).max_bytes);
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
+  const uint64_t limit = std::min(kMaxRangeFillBytes, policy.max_bytes);
   const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
-  if (ctx.bypass_cache || range.offset >= limit) return read_exactly();
+  if (ctx.bypass_cache || !policy.may_fill || range.offset >= limit) return read_exactly();
   const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
   const uint64_t hint = mix64(target.absence_id() + kMaxRangeFillBytes);
   if (hints_.get(hint) != 0 || (listed && *listed && (*listed)->size > limit)) return read_exactly();

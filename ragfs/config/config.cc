@@ -6,11 +6,13 @@
 #include <algorithm>
 #include <string_view>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/redis/redis_config.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/config/storage_location.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
@@ -96,9 +98,11 @@ class Validator {
       add_problem(kMountsKey,
                   "is empty; add at least one mount, such as [{path: /, type: localfs, local_dir: ./data}]");
     }
+    std::vector<std::string> locations;
     for (size_t i = 0; i < config_.mounts.size(); ++i) {
       const MountConfig& mount = config_.mounts[i];
       const std::string field = fmt::format("{}[{}]", kMountsKey, i);
+      locations.push_back(storage_location(mount));
       const auto path = Path::parse(mount.path);
       if (!path) {
         add_problem(field + ".path", path.error().message);
@@ -107,6 +111,10 @@ class Validator {
       for (size_t j = 0; j < i; ++j) {
         const auto other = Path::parse(config_.mounts[j].path);
         if (other && *other == *path) add_problem(field + ".path", fmt::format("{} is mounted twice", path->text()));
+        if (!locations_overlap(locations[i], locations[j])) continue;
+        add_problem(field,
+                    fmt::format("the storage of {} overlaps that of {}; mount only the outer directory or prefix",
+                                mount.path, config_.mounts[j].path));
       }
       if (mount.type == "localfs" && mount.local_dir.empty()) {
         add_problem(field + ".local_dir", "is missing; localfs needs the directory to mount");
@@ -117,6 +125,9 @@ class Validator {
         add_problem(field + ".durability",
                     fmt::format("{} cannot be guaranteed: this {} keeps its data in memory; remove the key",
                                 mount.durability, mount.type));
+      }
+      if ((mount.type == "custom") != (mount.custom_backend != nullptr)) {
+        add_problem(field + ".type", "must be custom if, and only if, the program sets custom_backend");
       }
       check_mount_type("s3fs", mount, field + ".s3", mount.s3 != defaults.s3);
       if (mount.type == "s3fs") check_s3(mount.s3, field + ".s3.");
@@ -189,11 +200,6 @@ class Validator {
     if (cache.near_cache_bytes > 0 && cache.near_cache_bytes < kMinNearCacheBytes) {
       add_problem(kCachePrefix + "near_cache_bytes",
                   fmt::format("{} is not allowed; 0 (off) or at least 1MiB is expected", cache.near_cache_bytes));
-    }
-    const int64_t shards = cache.embedded.shards;
-    if ((shards & (shards - 1)) != 0) {
-      add_problem(kCachePrefix + "embedded.shards",
-                  fmt::format("{} is not allowed; 0 or a power of two is expected", shards));
     }
     const DiskSection& disk = cache.embedded.disk;
     if (!disk.directories.empty() && disk.capacity_bytes < 4 * disk.bucket_bytes) {
@@ -367,6 +373,7 @@ std::string Config::place(const std::string& field_path) const {
 Result<void> Config::validate() const { return Validator(*this).run(); }
 
 bool MountConfig::is_persistent() const {
+  if (custom_backend != nullptr) return !custom_backend->traits().process_local;
   if (type == "sqlfs") return sql.backend != "sqlite" || (!sql.db_path.empty() && sql.db_path != ":memory:");
   if (type == "queuefs") return !queue.in_redis && !queue.db_path.empty();
   return type == "localfs" || type == "s3fs";

@@ -119,7 +119,7 @@ class LogView {
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
   std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
   std::unordered_map<uint64_t, bool> own_marks_;                      // by ID: whether it raises the floor
-  std::vector<OverlapCheck> overlap_checks_;                                        // one for each running write
+  std::vector<OverlapCheck> overlap_checks_;                          // one for each running write
 };
 
 }  // namespace ragfs

@@ -22,11 +22,11 @@ struct Coordinator::Intent::State {
 
   std::shared_ptr<LogSession> session;  // in which the intent was appended
   LogEntry entry;
-  std::vector<ObjectId> covering;  // see Coordinator::begin()
-  bool is_lock = false;            // it has an IntentLock, which uses the next two
-  LogReply reply;                  // to the intent, or to a later poll
-  int64_t sent_ns = 0;             // of the intent, on boot_clock()
-  Deadline seen_by_all;            // one read lease after the reply to the intent
+  std::vector<ObjectId> covering;          // see Coordinator::begin()
+  bool is_lock = false;                    // it has an IntentLock, which uses the next two
+  LogReply reply;                          // to the intent, or to a later poll
+  int64_t sent_ns = 0;                     // of the intent, on boot_clock()
+  Deadline seen_by_all;                    // one read lease after the reply to the intent
   LogFollower* overlap_checker = nullptr;  // nullptr if nothing is written through
 };
 

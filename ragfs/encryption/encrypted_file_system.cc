@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <array>
 #include <chrono>
-#include <map>
 #include <optional>
 #include <thread>
 #include <utility>
@@ -15,9 +14,7 @@
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/grep.h"
-#include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/fs/walk.h"
 
 namespace ragfs {
 namespace {
@@ -27,8 +24,6 @@ constexpr size_t kMaxTryReadBytes = size_t{64} << 10;
 constexpr int kMaxAttempts = 1000;  // of a compare-and-swap loop
 // A partial write or truncate holds the whole file in memory.
 constexpr uint64_t kMaxPartialWriteBytes = uint64_t{1} << 30;
-// grep does not prefetch larger files.
-constexpr uint64_t kMaxPrefetchFileBytes = uint64_t{4} << 20;
 // How many files are checked for plaintext when the storage has no guard file.
 constexpr int kMaxProbedFiles = 1000;
 
@@ -172,24 +167,25 @@ Result<void> EncryptedFileSystem::check_storage() {
   return {};
 }
 
-Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
+Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
+                                                    std::shared_ptr<FileSystem> backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path) {
   if (keys != nullptr) {
     const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::system_account;
     return EncryptedFileSystem::open(std::move(storage), std::move(keys), rule);
   }
   constexpr int64_t kTimeoutMs = 1'000;
-  const Result<GuardState> state = read_guard(backend, Deadline::in_ms(kTimeoutMs));
+  const Result<GuardState> state = read_guard(*backend, Deadline::in_ms(kTimeoutMs));
   if (state) {
-    if (auto plain = check_unencrypted(backend, *state); !plain) return std::unexpected(std::move(plain.error()));
+    if (auto plain = check_unencrypted(*backend, *state); !plain) return std::unexpected(std::move(plain.error()));
     return storage;
   }
   if (is_interrupted()) return std::unexpected(state.error());
   // Storage that is down must not prevent the start, so the check is made up for before the first use.
-  return std::make_shared<GatedFileSystem>(std::move(storage), [&backend](Deadline deadline) -> Result<void> {
-    const Result<GuardState> later = read_guard(backend, deadline);
+  return std::make_shared<GatedFileSystem>(std::move(storage), [backend](Deadline deadline) -> Result<void> {
+    const Result<GuardState> later = read_guard(*backend, deadline);
     if (!later) return std::unexpected(later.error());
-    return check_unencrypted(backend, *later);
+    return check_unencrypted(*backend, *later);
   });
 }
 
@@ -295,13 +291,14 @@ std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView 
   return std::move(*content);
 }
 
-Result<FileContent> EncryptedFileSystem::read_file(const Context& ctx, PathView path) {
-  Result<FileContent> file = inner_->read_file(ctx, path);
-  if (!file || is_internal_name(path.name())) return file;
+Result<FileContent> EncryptedFileSystem::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  if (is_internal_name(path.name())) return inner_->read_range(ctx, path, range);
+  Result<FileContent> file = inner_->read_range(ctx, path, {.expected_version = range.expected_version});
+  if (!file) return file;
   Result<Bytes> content = unseal(ctx, path, file->data);
   if (!content) return std::unexpected(std::move(content.error()));
-  file->data = std::move(*content);
-  file->meta.size = file->data.size();
+  file->meta.size = content->size();
+  file->data = byte_range(*std::move(content), range.offset, range.size);
   return file;
 }
 
@@ -547,49 +544,11 @@ Result<GlobPage> EncryptedFileSystem::glob(const Context& ctx, PathView path, st
 
 Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                        const GrepSink& sink) {
-  std::optional<GrepPrefetcher> prefetcher;
-  // grep reads a file in chunks. Keep the current file's plaintext, so that it is decrypted only once.
-  std::string decrypted_path;
-  Bytes content;
-  const auto read_chunk = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    if (auto chunk = prefetcher ? prefetcher->read(file, offset, size) : std::nullopt) return *std::move(chunk);
-    if (offset == 0 || file.text() != decrypted_path) {
-      content = Bytes();  // frees the previous file first
-      Result<Bytes> whole = read(ctx, file, 0, 0);
-      if (!whole) return whole;
-      content = std::move(*whole);
-      decrypted_path = file.text();
-    }
-    return content.slice(offset, size);
-  };
-  GrepSource source;
-  source.directories.list = [&](PathView dir) { return read_dir(ctx, dir); };
-  source.stat = [&](PathView file) { return stat(ctx, file); };
-  source.read = read_chunk;
-  source.read_unordered = [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); };
-  std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
-  // Only storage with recursive_listing needs the stat. For other storage, the placeholder error skips the next block.
-  const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
-  if (info && info->is_dir()) {
-    // Remote storage: fetch all listings with a few requests, and prefetch the files in batches.
-    const std::optional<uint64_t> levels = options.recursive ? options.level_limit : 1;
-    auto entries =
-        tree(ctx, path,
-             {.show_hidden = true, .node_limit = {}, .level_limit = levels, .on_unreadable = options.on_unreadable});
-    if (!entries) return std::unexpected(std::move(entries.error()));
-    for (TreeEntry& entry : *entries) {
-      if (entry.info.is_dir()) listings.try_emplace(entry.path);  // it may be empty
-      listings[std::string(PathView::from_normal(entry.path).parent().text())].push_back(std::move(entry.info));
-    }
-    source.directories.list = [&](PathView dir) {
-      const auto cached = listings.find(dir.text());
-      return cached == listings.end() ? read_dir(ctx, dir) : cached->second;
-    };
-    auto files = files_to_search(ctx, path, options, source);
-    if (!files) return std::unexpected(std::move(files.error()));
-    prefetcher.emplace(*this, ctx, *std::move(files), kMaxPrefetchFileBytes);
-  }
-  return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
+  const auto decode = [&](PathView file, const Bytes& stored) { return unseal(ctx, file, stored); };
+  const GrepDecoder decoder{.decode = decode, .unlisted = guard_path()};
+  GrepOptions inner_options = options;
+  inner_options.decoder = &decoder;
+  return inner_->grep(ctx, path, inner_options, sink);
 }
 
 }  // namespace ragfs

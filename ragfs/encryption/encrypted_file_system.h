@@ -45,7 +45,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
-  Result<FileContent> read_file(const Context& ctx, PathView path) override;
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
   Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
@@ -115,11 +115,12 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 };
 
 // Returns the file system to mount at `path`: `storage` wrapped in encryption with OpenViking's KeyRule for that path,
-// or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache, and must live
-// as long. Without keys, the guard file is read from `backend` to detect encrypted storage. If the backend fails, the
+// or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache.
+// Without keys, the guard file is read from `backend` to detect encrypted storage. If the backend fails, the
 // result is a wrapper that repeats this check before it first uses a file.
 // Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
-Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
+Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
+                                                    std::shared_ptr<FileSystem> backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path);
 
 }  // namespace ragfs

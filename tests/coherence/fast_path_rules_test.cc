@@ -36,7 +36,7 @@ class FastPathRules : public CacheFixture {
     open({}, {});
     cached.reset();
     CoherenceConfig config;
-    config.sweep_interval_ms = 0;
+    config.invalidation.sweep_interval_ms = 0;
     domain = std::make_shared<CoherenceDomain>(config, EmbeddedProvider::create({}).value());
     cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
     put_in_backend("/d/f", "old");

@@ -69,9 +69,9 @@ TEST_F(NegativeTest, OtherErrorsAreNotCached) {
     fail_operation("read_file", code);
     EXPECT_EQ(read("/.abstract.md"), "ERROR " + std::string(kind_name(code)));
     hooked->set_before({});
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
     EXPECT_EQ(read("/.abstract.md"), "there") << kind_name(code);
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
   }
   EXPECT_EQ(negative_hits(), 0U);
 }
@@ -168,7 +168,7 @@ TEST_F(NegativeTest, RejectsAnEntryOfAnOlderEpoch) {
   std::jthread reader([&] { (void)read("/.abstract.md"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write("/.abstract.md", "there"));
-  EXPECT_TRUE(domain->new_epoch());
+  EXPECT_TRUE(domain->flush());
   armed->release();
   reader.join();
   EXPECT_EQ(read("/.abstract.md"), "there");

@@ -81,7 +81,7 @@ TEST_F(SharedLogTest, EachMutationOfTheOtherProcessIsSeenAndTheRestStaysCached) 
   expect_cached("/kept/f", "kept");
   EXPECT_EQ(hooked->calls("read_file") + hooked->calls("version"), 0U);
   put_in_backend("/kept/f", "changed outside");
-  ASSERT_TRUE(other_domain->new_epoch());
+  ASSERT_TRUE(other_domain->flush());
   expect_cached("/kept/f", "changed outside");
 }
 

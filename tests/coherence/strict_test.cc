@@ -10,7 +10,7 @@ CoherenceConfig strict_config() {
   CoherenceConfig config;
   config.failure_mode = FailureMode::strict;
   config.guard.failures_to_open = 1000;
-  config.retry_first_ms = 1;
+  config.invalidation.retry_first_ms = 1;
   return config;
 }
 
@@ -82,8 +82,8 @@ TEST_F(StrictTest, WritesAloneCloseTheBreaker) {
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
-  config.retry_first_ms = 60'000;  // so that no background retry probes the provider
-  config.retry_max_ms = 60'000;
+  config.invalidation.retry_first_ms = 60'000;  // so that no background retry probes the provider
+  config.invalidation.retry_max_ms = 60'000;
   open_hooked(config, {});
   provider->set_down(true);
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "one", 0, WriteFlag::create)), "cache_not_updated");
@@ -116,7 +116,7 @@ TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
   CoherenceConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
-  config.retry_first_ms = 1;
+  config.invalidation.retry_first_ms = 1;
   open_hooked(config, {});
   ASSERT_TRUE(write("/f", "old"));
   EXPECT_EQ(read("/f"), "old");
@@ -138,7 +138,7 @@ TEST_F(BypassTest, OutageOverflowsTheRetryQueue) {
   config.guard.failures_to_open = 2;
   config.guard.first_pause_ms = 60'000;
   config.guard.max_pause_ms = 60'000;
-  config.max_pending = 16;
+  config.invalidation.max_pending = 16;
   open_hooked(config, {});
   provider->set_down(true);
   for (int i = 0; i < 200; ++i) {

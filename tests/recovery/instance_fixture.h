@@ -14,7 +14,7 @@
 #include <memory>
 #include <string>
 
-#include "ragfs/cache/cache_counters.h"
+#include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
 #include "tests/recovery/child.h"

@@ -2,10 +2,24 @@
 
 #include <cstring>
 
-#include "ragfs/cache/fill_coordinator.h"
-#include "ragfs/cache/format/envelope.h"
-
 namespace ragfs {
+
+EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
+                            const DomainClock& clock) {
+  EnvelopeInfo info;
+  info.kind = kind;
+  info.identity_hash = at.backend->identity_hash;
+  info.epoch = start.stamp.epoch;
+  info.stamp = start.stamp.position;
+  info.filled_at_ns = start.time_ns;
+  info.expires_at_ns = clock.expiry_ns(start.time_ns);
+  info.size = meta.size;
+  info.mtime_ns = meta.mtime_ns;
+  info.mode = meta.mode;
+  info.path = at.path.text();
+  info.version = meta.version;
+  return info;
+}
 
 Result<void> CacheWriter::check_available() {
   if (failure_mode_ != FailureMode::strict || stopped_.load() || tiers_.provider().is_available()) return {};

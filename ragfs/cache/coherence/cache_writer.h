@@ -11,10 +11,16 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_plan.h"
+#include "ragfs/cache/format/envelope.h"
 
 namespace ragfs {
+
+// The envelope fields of an entry. The result points into `at` and `meta`.
+EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
+                            const DomainClock& clock);
 
 // What a mutation returns if the cache cannot be updated. Reads stay coherent in both modes.
 enum class FailureMode : uint8_t {

@@ -154,10 +154,10 @@ Result<Json> load_subtree(Console& console, const AdminTarget& target, Json argu
 uint64_t max_lasting_objects(Session& session, const AdminTarget& target) {
   if (target.is_local_process() || session.in_shell() || !session.server_url().empty()) return UINT64_MAX;
   const Instance& instance = **session.instance();  // already open, because it is the target
-  const auto disks = instance.disks();
-  if (!disks || instance.cache_report().provider != "embedded") return UINT64_MAX;
+  const CacheReport report = instance.cache_report();
+  if (report.provider != "embedded") return UINT64_MAX;
   uint64_t objects = 0;
-  for (const ProviderDisk& disk : *disks) objects += disk.objects;
+  for (const ProviderDisk& disk : report.disks) objects += disk.objects;
   return objects;
 }
 

@@ -42,8 +42,9 @@ Result<Path> resolve_move_target(Instance& instance, const Context& context, Pat
         .value_or(Path());
   };
   for (const MountedBackend& mounted : instance.backends()) {
-    if (mounted.path != mount->path.text()) continue;
-    const Result<bool> unfinished = is_unfinished_move(*mounted.backend, context, in_mount(from), in_mount(to));
+    const BackendServices& services = mounted.backend->services();
+    if (mounted.path != mount->path.text() || !services.is_unfinished_move) continue;
+    const Result<bool> unfinished = services.is_unfinished_move(context, in_mount(from), in_mount(to));
     if (!unfinished) return std::unexpected(unfinished.error());
     if (*unfinished) return Path(to);
   }

@@ -10,12 +10,12 @@
 #include <memory>
 #include <optional>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/file_system.h"
 
 namespace ragfs::redis {
 class RedisClient;
@@ -29,7 +29,7 @@ using HealthCheck = std::function<Result<void>(Deadline)>;
 // Returns a check that sends one request to the storage of `backend`. It succeeds once the backend is destroyed.
 // The check's errors: those of the storage; stale_handle if a local directory works, but has lost its path.
 // read_only means that a database responds, but its writes are blocked.
-HealthCheck backend_check(std::weak_ptr<FileSystem> backend);
+HealthCheck backend_check(std::weak_ptr<Backend> backend);
 // The same for a Redis server.
 HealthCheck redis_check(std::weak_ptr<redis::RedisClient> client);
 

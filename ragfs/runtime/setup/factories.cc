@@ -9,15 +9,15 @@
 #include <iterator>
 #include <optional>
 
-#include "ragfs/backends/kv/kv_file_system.h"
-#include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/kv/kv_backend.h"
+#include "ragfs/backends/local/local_backend.h"
+#include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/backends/queue/library_commands.h"
-#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/queue_backend.h"
 #include "ragfs/backends/queue/redis_queue_store.h"
-#include "ragfs/backends/s3/s3_file_system.h"
-#include "ragfs/backends/serverinfo/server_info_file_system.h"
-#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/backends/s3/s3_backend.h"
+#include "ragfs/backends/serverinfo/server_info_backend.h"
+#include "ragfs/backends/sql/sql_backend.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/secret_file.h"
@@ -40,44 +40,40 @@ Durability durability_of(const MountConfig& mount) {
   return parse_durability(mount.durability).value_or(Durability::sync);
 }
 
-Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
+Result<std::shared_ptr<Backend>> open_localfs(const MountConfig& mount) {
   LocalConfig config;
   config.root_dir = mount.local_dir;
   config.durability = durability_of(mount);
   auto mount_path = Path::parse(mount.path);
   if (!mount_path) return std::unexpected(mount_path.error());
   config.mount_path = *std::move(mount_path);
-  return LocalFileSystem::open(config);
+  return LocalBackend::open(config);
 }
 
 // Lowers the default capacity of a backend in memory, so that clients fill it before they get the process killed.
 uint64_t within_memory_limit(uint64_t capacity_bytes) { return std::min(capacity_bytes, memory_limit_bytes() / 4); }
 
-Result<std::shared_ptr<FileSystem>> open_memfs(const MountConfig& mount) {
+Result<std::shared_ptr<Backend>> open_memfs(const MountConfig& mount) {
   MemConfig config;
   const bool is_default = mount.capacity_bytes == MountConfig().capacity_bytes;
   config.capacity_bytes = is_default ? within_memory_limit(mount.capacity_bytes) : mount.capacity_bytes;
   config.max_entries = static_cast<uint64_t>(mount.max_entries);
-  return MemFileSystem::open(config);
+  return MemBackend::open(config);
 }
 
-Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) {
-  return KvFileSystem::open({.capacity_bytes = within_memory_limit(KvConfig().capacity_bytes)});
+Result<std::shared_ptr<Backend>> open_kvfs(const MountConfig& /*mount*/) {
+  return KvBackend::open({.capacity_bytes = within_memory_limit(KvConfig().capacity_bytes)});
 }
 
-Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
-  QueueConfig config;
+Result<std::shared_ptr<Backend>> open_queuefs(const MountConfig& mount) {
+  QueueConfig config{mount.queue};
   config.capacity_bytes = within_memory_limit(config.capacity_bytes);
-  config.db_path = mount.queue.db_path;
-  config.recover_stale_secs = mount.queue.recover_stale_sec;
-  config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
-  config.busy_timeout_ms = mount.queue.busy_timeout_ms;
   config.durability = durability_of(mount);
-  return QueueFileSystem::open(config);
+  return QueueBackend::open(config);
 }
 
-Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
-                                                      [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
+Result<std::shared_ptr<Backend>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
+                                                   [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
   if constexpr (feature::kRedis.built) {
     Result<std::shared_ptr<redis::CommandRunner>> client = std::move(shared);
     // Commands go through OpenViking's provider library if requested, else through the shared client or a new one.
@@ -88,15 +84,15 @@ Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue,
     }
     if (!client) return std::unexpected(client.error());
     redis::RedisQueueStore::Times times;
-    times.visibility_timeout_secs = queue.visibility_timeout_sec;
-    return std::make_shared<QueueFileSystem>(std::make_unique<redis::RedisQueueStore>(
+    times.visibility_timeout_sec = queue.visibility_timeout_sec;
+    return std::make_shared<QueueBackend>(std::make_unique<redis::RedisQueueStore>(
         *std::move(client), queue.service_name.value_or(cache.name_space), times));
   }
   return feature::kRedis.missing();
 }
 
-Result<std::shared_ptr<FileSystem>> open_serverinfofs(const MountConfig& /*mount*/) {
-  return std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION);
+Result<std::shared_ptr<Backend>> open_serverinfofs(const MountConfig& /*mount*/) {
+  return std::make_shared<ServerInfoBackend>(RAGFS_VERSION);
 }
 
 std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
@@ -109,15 +105,9 @@ std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
     tier.bucket_bytes = disk.bucket_bytes;
     tier.min_free_bytes = disk.min_free_bytes;
     tier.hang_timeout_ms = disk.hang_timeout_ms;
-    tier.read_threads = static_cast<uint32_t>(disk.read_threads);
     tier.direct_io = disk.direct_io;
     config.disks.push_back(std::move(tier));
   }
-  config.offload_on_put = disk.admission == "on_put";
-  config.admit_all = disk.admission == "all" || config.offload_on_put;
-  config.promote_hits = static_cast<uint32_t>(disk.promote_hits);
-  config.queue_bytes = disk.queue_bytes;
-  config.flush_ms = disk.flush_ms;
   return config;
 }
 
@@ -125,8 +115,9 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
   EmbeddedConfig config;
   config.dram_bytes = cache.embedded.effective_dram_bytes(memory_limit_bytes());
   config.max_objects = static_cast<uint64_t>(cache.embedded.max_objects);
-  config.max_object_bytes = std::min(cache.embedded.max_object_bytes, config.dram_bytes / 8);
-  config.shards = static_cast<uint32_t>(cache.embedded.shards);
+  // An object also holds a key and an envelope.
+  const uint64_t largest_bytes = std::max(cache.max_file_size_bytes, cache.max_listing_bytes) + 4 * kMaxPathBytes;
+  config.max_object_bytes = std::clamp(largest_bytes, config.max_object_bytes, MemoryTierConfig::kMaxObjectBytes);
   config.account_share_percent = static_cast<uint32_t>(cache.embedded.account_share_percent);
   config.disk = disk_config(cache.embedded.disk);
   if (config.disk) config.disk->state_dir = cache.state_dir;
@@ -157,7 +148,7 @@ Result<Secret> read_secret(std::string_view field, const std::string& env, const
   return secret;
 }
 
-Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
+Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
     const S3Section& section = mount.s3;
     auto secret_key = read_secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
@@ -165,39 +156,14 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
     if (!secret_key) return std::unexpected(secret_key.error());
     auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
     if (!token) return std::unexpected(token.error());
-    auto markers = s3::parse_marker_mode(section.directory_marker_mode);
-    if (!markers) return std::unexpected(markers.error());
-    s3::S3Config config;
-    config.bucket = section.bucket;
-    config.region = section.region;
-    config.endpoint = section.endpoint;
-    config.disable_tls = section.disable_ssl;
-    config.use_path_style = section.use_path_style;
-    config.prefix = section.prefix;
-    config.ca_file = section.ca_file;
-    config.access_key_id = section.access_key_id;
-    config.secret_access_key = *std::move(secret_key);
-    config.session_token = token->value();
-    config.profile = section.profile;
-    config.encoded_chars = section.normalize_encoding_chars;
-    config.markers = *markers;
-    config.batch_delete = !section.disable_batch_delete;
-    config.detect_content_type = section.auto_detect_content_type;
+    s3::S3Config config{section, *std::move(secret_key), token->value()};
     config.confirm_writes = section.confirm_writes && mount.cache;  // only the cache needs it
-    config.connect_timeout_ms = section.connect_timeout_ms;
-    config.stall_timeout_ms = section.stall_timeout_ms;
-    config.attempts = section.attempts;
-    config.max_parallel = section.max_parallel;
-    config.max_calls = section.max_calls;
-    config.part_bytes = section.part_bytes;
-    config.server_side_encryption = section.server_side_encryption;
-    config.sse_kms_key_id = section.sse_kms_key_id;
-    return s3::S3FileSystem::open(config);
+    return s3::S3Backend::open(config);
   }
   return feature::kS3.missing();
 }
 
-Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
+Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   const SqlSection& section = mount.sql;
   auto password = read_secret("sql.password", section.password_env, section.password_file, section.given_password);
   if (!password) return std::unexpected(password.error());
@@ -220,7 +186,7 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   config.busy_timeout_ms = section.busy_timeout_ms;
   config.max_file_bytes = section.max_file_bytes;
   config.durability = durability_of(mount);
-  return SqlFileSystem::open(config);
+  return SqlBackend::open(config);
 }
 
 Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
@@ -297,18 +263,18 @@ Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const s
   return std::make_shared<DisabledProvider>();
 }
 
-struct Backend {
+struct BackendType {
   const char* name;
-  Result<std::shared_ptr<FileSystem>> (*open)(const MountConfig&);
+  Result<std::shared_ptr<Backend>> (*open)(const MountConfig&);
   bool built = true;
 };
-constexpr Backend kBackends[] = {{"localfs", open_localfs},
-                                 {"memfs", open_memfs},
-                                 {"s3fs", open_s3fs, feature::kS3.built},
-                                 {"sqlfs", open_sqlfs},
-                                 {"kvfs", open_kvfs},
-                                 {"queuefs", open_queuefs},
-                                 {"serverinfofs", open_serverinfofs}};
+constexpr BackendType kBackends[] = {{"localfs", open_localfs},
+                                     {"memfs", open_memfs},
+                                     {"s3fs", open_s3fs, feature::kS3.built},
+                                     {"sqlfs", open_sqlfs},
+                                     {"kvfs", open_kvfs},
+                                     {"queuefs", open_queuefs},
+                                     {"serverinfofs", open_serverinfofs}};
 
 struct Provider {
   const char* name;
@@ -321,7 +287,7 @@ constexpr Provider kProviders[] = {{"embedded", open_embedded}, {"redis", open_r
 
 std::vector<std::string> known_backends() {
   std::vector<std::string> names;
-  for (const Backend& backend : kBackends) {
+  for (const BackendType& backend : kBackends) {
     if (backend.built) names.emplace_back(backend.name);
   }
   return names;
@@ -352,63 +318,15 @@ Result<void> check_provider_available(const CacheConfig& cache) {
   return check_engine_files(cache);
 }
 
-Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
-                                                 std::shared_ptr<redis::RedisClient> redis) {
+Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const CacheConfig& cache,
+                                              std::shared_ptr<redis::RedisClient> redis) {
+  if (mount.custom_backend != nullptr) return mount.custom_backend;
   if (mount.type == "queuefs" && mount.queue.in_redis) return open_redis_queues(mount.queue, cache, std::move(redis));
-  for (const Backend& backend : kBackends) {
+  for (const BackendType& backend : kBackends) {
     if (mount.type == backend.name) return backend.open(mount);
   }
   return fail(ErrorCode::config, fmt::format("backend \"{}\" is not in this build; available: {}", mount.type,
                                              fmt::join(known_backends(), ", ")));
-}
-
-std::vector<std::string> warnings_of(const FileSystem& backend) {
-  if constexpr (feature::kS3.built) {
-    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) {
-      (void)check_lock_files(backend);  // tests conditional writes; warnings() reports the result
-      return store->warnings();
-    }
-  }
-  return {};
-}
-
-Result<void> check_lock_files(const FileSystem& backend) {
-  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend);
-      local != nullptr && !local->supports_file_locks()) {
-    return fail(ErrorCode::config, fmt::format("pathlock.provider filesystem needs file locks (F_OFD_SETLK), which {} "
-                                               "lacks; set pathlock.provider to memory (one process) or cache (Redis)",
-                                               local->root_dir()));
-  }
-  if constexpr (feature::kS3.built) {
-    constexpr int64_t kTimeoutMs = 5'000;
-    const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend);
-    // If the store is unreachable or read-only now, s3fs repeats the test before it writes a lock file.
-    if (store != nullptr &&
-        !store->supports_conditional_writes({.deadline = Deadline::in_ms(kTimeoutMs)}).value_or(true)) {
-      return fail(
-          ErrorCode::config,
-          "pathlock.provider filesystem needs conditional writes (If-None-Match, If-Match), which this S3 store "
-          "does not enforce; set pathlock.provider to memory (one process) or cache (Redis)");
-    }
-  }
-  return {};
-}
-
-Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to) {
-  if (const auto* local = dynamic_cast<const LocalFileSystem*>(&backend))
-    return local->is_unfinished_move(ctx, from, to);
-  if constexpr (feature::kS3.built) {
-    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend))
-      return store->is_unfinished_move(ctx, from, to);
-  }
-  return false;
-}
-
-const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
-  if constexpr (feature::kS3.built) {
-    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return &store->stats();
-  }
-  return nullptr;
 }
 
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
@@ -420,15 +338,10 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, c
                                              cache.provider, fmt::join(available_providers(), ", ")));
 }
 
-Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {
+Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
   if constexpr (feature::kRedis.built) return redis::RedisClient::create(*std::move(config));
-  return feature::kRedis.missing();
-}
-
-Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
-  if constexpr (feature::kRedis.built) return open_redis_client(cache);
   return feature::kRedis.missing();
 }
 
@@ -479,7 +392,6 @@ Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache
   if (cache.near_cache_bytes == 0 || provider.capabilities().zero_copy) return std::shared_ptr<CacheProvider>();
   EmbeddedConfig config;
   config.dram_bytes = cache.near_cache_bytes;
-  config.max_object_bytes = std::min(config.max_object_bytes, cache.near_cache_bytes / 8);
   auto created = EmbeddedProvider::create(config);
   if (!created) {
     return fail(created.error().code, fmt::format("near_cache_bytes: {}", created.error().message));

@@ -8,18 +8,15 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/backend.h"
 #include "ragfs/base/log.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/error.h"
-#include "ragfs/file_system.h"
 #include "ragfs/provider.h"
 
 namespace ragfs::redis {
 class RedisClient;
-}
-namespace ragfs::s3 {
-struct S3Stats;
 }
 
 namespace ragfs {
@@ -38,20 +35,8 @@ Result<void> check_provider_available(const CacheConfig& cache);
 
 // Queues in Redis use `redis`, or else a new client for the server in `cache`. Errors: config if the backend type is
 // unknown or not in this build; those of the backend, such as a missing directory.
-Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
-                                                 std::shared_ptr<redis::RedisClient> redis = nullptr);
-
-// Returns the warnings about an open backend, one sentence each. For S3, this tests conditional writes.
-std::vector<std::string> warnings_of(const FileSystem& backend);
-
-// Errors: config if the backend's storage is known to be unable to hold lock files.
-Result<void> check_lock_files(const FileSystem& backend);
-
-// Whether backend.rename(from, to) would finish a move that was interrupted. Errors: those of the storage.
-Result<bool> is_unfinished_move(const FileSystem& backend, const Context& ctx, PathView from, PathView to);
-
-// Returns the request statistics of an s3fs backend, or nullptr for other backends. Valid as long as the backend.
-const s3::S3Stats* s3_stats_of(const FileSystem& backend);
+Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const CacheConfig& cache,
+                                              std::shared_ptr<redis::RedisClient> redis = nullptr);
 
 // A provider with local disks records their mount points in cache.state_dir, unless that is empty (MountCheck).
 // Errors: config if the provider is unknown or not in this build; those of the provider.
@@ -59,9 +44,7 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache,
                                                      const std::shared_ptr<Log>& log = nullptr);
 
 // Opens a client for the Redis server in `cache`, for data other than cache entries. Errors: config.
-Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache);
-// Like open_redis_client(), but also usable in a build without Redis, where it returns an error. Unlike a unique_ptr,
-// a shared_ptr can be destroyed without the definition of RedisClient.
+// Unlike a unique_ptr, the result can be destroyed in a build without Redis.
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
 
 // Selects the LeaseStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`

@@ -1,4 +1,4 @@
-// Routes for the statistics, the cache and its disks. Each one calls the operation of the same name (runtime/admin/admin.h).
+// Routes for the statistics, the cache and its disks. Each one calls the Admin operation of the same name.
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/routes/api.h"
