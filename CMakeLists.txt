@@ -25,6 +25,15 @@ set(RAGFS_PLUGIN_DIR ${CMAKE_INSTALL_LIBDIR}/ragfs)
 include(cmake/CompilerFlags.cmake)
 include(cmake/Dependencies.cmake)
 include(cmake/Targets.cmake)
+include(cmake/ReleaseLibraries.cmake)
+
+if(RAGFS_WHEEL)
+  ragfs_import_release_libraries()
+  if(TARGET ragfs)
+    add_subdirectory(python)
+    return()
+  endif()
+endif()
 
 # A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
 ragfs_library(base ragfs/base PROFILE hot
@@ -58,11 +67,9 @@ ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sq
 ragfs_only_with(REDIS ragfs_backends_queue DEPS ragfs_clients_redis ragfs_clients_dynamic
                 SOURCES ragfs/backends/queue/redis_queue_store.cc ragfs/backends/queue/library_commands.cc)
 ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_coordination ragfs_locks ragfs_clients_s3)
-ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
+ragfs_library(backends_serverinfo ragfs/backends/serverinfo DEPS ragfs_fs ragfs_json)
 
-ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch;ragfs/cache/scan"
-              PROFILE hot
-              DEPS ragfs_coordination ragfs_locks)
+ragfs_library(cache "ragfs/cache;ragfs/cache/*" PROFILE hot DEPS ragfs_coordination ragfs_locks)
 
 ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
 ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
@@ -81,7 +88,7 @@ ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_red
 if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
-ragfs_library(runtime "ragfs/runtime;ragfs/runtime/*" PROFILE cold
+ragfs_library(runtime "ragfs/runtime;ragfs/runtime/*"
               DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_locks_redis
                    ragfs_coordination_host ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch
                    ragfs_backends_local ragfs_backends_mem
@@ -116,6 +123,7 @@ add_subdirectory(ragfs/api api)  # in the build tree, "ragfs" is the program
 add_subdirectory(plugins)
 add_subdirectory(openviking)
 add_subdirectory(python)
+ragfs_export_libraries()
 include(cmake/Install.cmake)
 if(PROJECT_IS_TOP_LEVEL AND RAGFS_HAVE_SERVER)
   include(cmake/Package.cmake)

@@ -37,7 +37,7 @@ if(missing_libraries)
   message(FATAL_ERROR "Required libraries are missing. Install them, or add their prefix to CMAKE_PREFIX_PATH:"
                       "${missing_libraries}")
 endif()
-add_library(ragfs_re2 INTERFACE)
+add_library(ragfs_re2 INTERFACE IMPORTED)
 target_include_directories(ragfs_re2 SYSTEM INTERFACE ${RE2_INCLUDE_DIR})
 target_link_libraries(ragfs_re2 INTERFACE ${RE2_LIBRARY})
 
@@ -93,7 +93,7 @@ ragfs_optional_feature(GIT "${GIT2_FOUND}" "snapshots in the Python module (need
 configure_file(${CMAKE_CURRENT_LIST_DIR}/build_config.h.in ${PROJECT_BINARY_DIR}/generated/ragfs/build_config.h)
 
 if(RAGFS_HAVE_SERVER)
-  add_library(ragfs_asio INTERFACE)
+  add_library(ragfs_asio INTERFACE IMPORTED)
   target_link_libraries(ragfs_asio INTERFACE Boost::headers)
   target_compile_definitions(ragfs_asio INTERFACE BOOST_ERROR_CODE_HEADER_ONLY BOOST_ASIO_NO_DEPRECATED)
   # ThreadSanitizer does not model Asio's fences. The same data is also guarded by mutexes.

@@ -13,11 +13,6 @@ install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 foreach(script mooncake_host.py mooncake_adapter.py)
   configure_file(mooncake/${script} ${PROJECT_BINARY_DIR}/${script} COPYONLY)
   install(FILES mooncake/${script} DESTINATION ${RAGFS_PLUGIN_DIR})
-  if(RAGFS_WHEEL)  # for the module, and for the program in PREFIX/bin
-    install(FILES mooncake/${script} DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL)
-    install(FILES mooncake/${script} DESTINATION ${SKBUILD_DATA_DIR}/${RAGFS_PLUGIN_DIR} COMPONENT python
-            EXCLUDE_FROM_ALL)
-  endif()
 endforeach()
 
 # The openYuanrong plugin needs the SDK from its wheel (tests/requirements.txt). YUANRONG_HOME may name another
