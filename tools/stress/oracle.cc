@@ -186,6 +186,7 @@ std::optional<Violation> Oracle::check_with(size_t index, Aspect aspect, const M
   violation.end = end;
   violation.seen = seen;
   violation.kind = !violation.missed.empty() ? "stale" : after ? "from the future" : "unknown version";
+  if (!violation.missed.empty() && may_be_stale_ && may_be_stale_(violation)) return std::nullopt;
   violation.versions.assign(history.begin(), history.end());
   return violation;
 }

@@ -17,6 +17,7 @@
 #include <atomic>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -77,6 +78,9 @@ class Oracle {
   static constexpr size_t kMaxReaders = 64;
   static constexpr size_t kTextBytes = 40;  // bytes of content kept for each version
 
+  // Accepts the stale results for which `predicate` is true. It must not block. Call this before the first check.
+  void allow_stale_if(std::function<bool(const Violation&)> predicate) { may_be_stale_ = std::move(predicate); }
+
   // Tracks `path` and its ancestors, and returns its index. Add all paths before any other use, in depth-first order,
   // so that each subtree has contiguous indexes.
   size_t add(PathView path);
@@ -131,6 +135,7 @@ class Oracle {
 
   mutable Mutex change_mutex_;
   std::vector<std::unique_ptr<TrackedPath>> paths_;
+  std::function<bool(const Violation&)> may_be_stale_;
   std::unordered_map<std::string, size_t> index_;
   std::atomic<uint64_t> sequence_{1};
   std::array<std::atomic<uint64_t>, kMaxReaders> read_starts_{};  // 0 if the reader is idle

@@ -60,7 +60,7 @@ enum class StepKind : uint8_t {
   lose_writes,              // like fail_over, but roll back only file entries
   resurrect,                // restore the entries that existed `number` writes ago
   evict,                    // empty the provider
-  new_epoch,                // commit the root, as `ragfs cache flush` does
+  flush,                    // commit the root, as `ragfs cache flush` does
   suspect,                  // make the node revalidate all its entries once
   trim_log,                 // give each node that is behind the log's head a gap; only with two_nodes
   provider_down,            // fail all provider calls from now on

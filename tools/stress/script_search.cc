@@ -161,7 +161,7 @@ class ScriptGenerator {
                                    StepKind::apply_delayed_mutations,
                                    StepKind::fail_over,
                                    StepKind::resurrect,
-                                   StepKind::new_epoch,
+                                   StepKind::flush,
                                    StepKind::suspect,
                                    StepKind::evict};
     if (!script.has(Trait::remote)) kinds.push_back(StepKind::sweep);
