@@ -1,8 +1,9 @@
 """Differential fuzzing against upstream: all results must be equal, except as fuzz_allowed.json permits.
 
-Calls come in rounds that start on empty mounts. The rest of a round is skipped after its first difference.
+Calls come in rounds that start on empty mounts. If a permitted difference leaves a client in another state than
+upstream's, the rest of its round is skipped.
 
-The seed is fixed, also in a full run; RAGFS_STRESS_SEED sets another. A new seed usually finds a few calls that are
+A full run has a random seed, and RAGFS_STRESS_SEED repeats it. A new seed can find calls that are
 invalid in two ways, for which the modules report different errors. Review those, and add them to fuzz_allowed.json.
 """
 
@@ -14,20 +15,18 @@ from pathlib import Path
 
 import pytest
 
-from fuzz_worker import ROUND_LENGTH
-from support import FULL, run
+from support import FULL, run, stress_seed
 from workers import EMBEDDED, HERE, NO_CACHE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
 CALLS = int(os.environ.get("RAGFS_FUZZ_CALLS", "200000" if FULL else "5000"))
-SEED = int(os.environ.get("RAGFS_STRESS_SEED", "0")) or 13
-MIN_COMPARED = 0.55 if FULL else 0.6  # fraction of the calls; the rest follow a difference in their round
+MIN_COMPARED = 0.85  # fraction of the calls
 
 
-def run_calls(work: Path, seed: int, module: Path, config: str = "") -> list[dict]:
+def run_calls(work: Path, seed: int, locks: str, module: Path, config: str = "") -> list[dict]:
     output = run(
-        [sys.executable, HERE / "fuzz_worker.py", work, str(seed), str(CALLS)],
+        [sys.executable, HERE / "fuzz_worker.py", work, str(seed), str(CALLS), locks],
         env=worker_env(module, config),
         timeout=1800,
     )
@@ -50,26 +49,29 @@ def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> b
                for rule in rules)
 
 
-@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["no_cache", "embedded_cache"])
-def test_random_calls(config, upstream_module, tmp_path):
-    rules = json.loads((HERE / "fuzz_allowed.json").read_text())
-    actual = run_calls(tmp_path / "ours", SEED, OURS, config)
-    expected = run_calls(tmp_path / "upstream", SEED, upstream_module)
+@pytest.mark.parametrize("config, locks", [(NO_CACHE, "memory"), (EMBEDDED, "memory"), (EMBEDDED, "filesystem")],
+                         ids=["no_cache", "embedded_cache", "default_locks"])
+def test_random_calls(config, locks, upstream_module, tmp_path):
+    rules = [rule for rule in json.loads((HERE / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks]
+    seed = stress_seed(13)
+    actual = run_calls(tmp_path / "ours", seed, locks, OURS, config)
+    expected = run_calls(tmp_path / "upstream", seed, locks, upstream_module)
     assert len(actual) == len(expected) == CALLS
-    diverged_round = -1  # the last round that had a difference
+    diverged = set()
     compared = 0
     differences = []
     for mine, other in zip(actual, expected):
-        if mine["n"] // ROUND_LENGTH == diverged_round:
+        if mine["client"] in diverged:
             continue
         compared += 1
-        if mine["name"].endswith("_batch") and "failed to create lock dir" in describe(other["result"]):
-            diverged_round = mine["n"] // ROUND_LENGTH  # the modules leave different empty directories behind
-        if comparable(mine["result"]) == comparable(other["result"]):
-            continue
-        diverged_round = mine["n"] // ROUND_LENGTH
-        if not is_allowed(rules, mine, other["result"], mine["result"]):
-            differences.append(f"ours: {mine}\nupstream: {other}")
-    assert not differences, "\n".join([f"RAGFS_STRESS_SEED={SEED}", *differences[:50]])
+        is_equal = comparable(mine["result"]) == comparable(other["result"])
+        # After this error, the modules leave different empty directories behind.
+        failed_batch = mine["name"].endswith("_batch") and "failed to create lock dir" in describe(other["result"])
+        if (failed_batch or not is_equal) and mine["state"] != other["state"]:
+            diverged.add(mine["client"])
+        if not is_equal and not is_allowed(rules, mine, other["result"], mine["result"]):
+            differences.append(f"{mine['n']}: {mine['call']}\n  ours: {describe(mine['result'])}\n"
+                               f"  upstream: {describe(other['result'])}")
+    assert not differences, "\n".join(differences[:50])
     print(f"compared {compared} of {CALLS} calls")
     assert compared >= MIN_COMPARED * CALLS, f"of {CALLS} calls only {compared} were compared"

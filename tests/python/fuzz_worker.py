@@ -1,4 +1,6 @@
-"""Runs random calls and prints one JSON line with the result of each. Arguments: directory, seed, number of calls.
+"""Runs random calls and prints one JSON line with the result of each, and the state that it leaves.
+
+Arguments: directory, seed, number of calls, lock provider.
 
 The calls depend only on the seed, never on a result. Each round of ROUND_LENGTH calls starts with two new clients on
 empty mounts, so that one difference does not affect all later calls.
@@ -100,10 +102,10 @@ class CallGenerator:
 class Peer:
     """One client with its mounts, and the leases that it has taken."""
 
-    def __init__(self, module, root: Path):
+    def __init__(self, module, root: Path, lock_provider: str):
         self.client = module.RAGFSBindingClient(config={
             "service_name": root.name, "log": {"level": "ERROR", "output": "stderr"},
-            "pathlock": {"provider": "memory"}})
+            "pathlock": {"provider": lock_provider}})
         for name in ("one", "two"):
             (root / name).mkdir(parents=True)
         self.client.mount("localfs", "/local", {"local_dir": str(root / "one")})
@@ -111,12 +113,20 @@ class Peer:
         self.client.mount("memfs", "/mem", {})
         self.client.mount("queuefs", "/queue", {"backend": "sqlite", "db_path": str(root / "queue.db")})
         self.client.mount("serverinfofs", "/serverinfo", {"version": "1.0.0"})
-        self.leases = []
+        self.root, self.leases = root, []
+
+    def state(self) -> list:
+        """The files and the held locks. Lock files, and the temporary files of writes, are left out."""
+        local = [(str(path.relative_to(self.root)), path.is_dir() or path.stat().st_size)
+                 for path in self.root.glob("*/**/*") if ".ovlock" not in path.name and ".ragfs" not in path.name]
+        memory = [(entry["path"], entry["info"]["isDir"] or entry["info"]["size"])
+                  for entry in self.client.tree_directory("/mem", show_hidden=True) if ".ovlock" not in entry["path"]]
+        return [sorted(local + memory), [lease["lock_paths"] for lease in self.leases]]
 
     def call(self, name: str, args: list, keywords: dict):
         if name == "RELEASE":
             return self.client.pathlock_release({}, self.leases.pop(0)) if self.leases else None
-        if name == "rm" and args[0] in ROOTS:
+        if (name == "rm" and args[0] in ROOTS) or (name == "mv" and args[0] == "/mem"):
             return "skipped"  # upstream would remove the mount's own directory, which breaks all later calls
         if name in ("rm", "mv", "copy_within_mount"):
             # Upstream creates the directories of a lock file even if the call fails.
@@ -153,10 +163,11 @@ def main() -> None:
             calls = CallGenerator(random.Random(seed * 1_000_003 + number))
             peers.clear()
             shutil.rmtree(work / "s", ignore_errors=True)
-            peers = [Peer(ragfs_python, work / "s" / name) for name in ("left", "right")]
+            peers = [Peer(ragfs_python, work / "s" / name, sys.argv[4]) for name in ("left", "right")]
         call, which = calls.next(), calls.rng.randrange(2)
         line = {"n": number, "call": f"{which} {call[0]}(*{call[1]!r}, **{call[2]!r})"[:400], "name": call[0]}
         line["result"] = outcome(peers[which], call, str(work))
+        line |= {"client": f"{number // ROUND_LENGTH}.{which}", "state": peers[which].state()}
         print(json.dumps(line, default=str), flush=True)
 
 
