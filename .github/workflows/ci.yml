@@ -1,0 +1,63 @@
+# Runs the commands of CONTRIBUTING.md: .ci/run for each change, and ./test --full every night.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(github.event_name == 'schedule' && '["long", "asan", "tsan", "extra"]' || '["ci"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.part == 'ci' && 90 || 360 }}
+    container:
+      image: debian:12
+      # The tests create loop devices, mounts and network namespaces.
+      options: --privileged --init --volume /dev:/dev
+    env:
+      CCACHE_DIR: /var/cache/ccache
+      CCACHE_MAXSIZE: 1500M
+      CCACHE_SLOPPINESS: pch_defines,time_macros,include_file_mtime,include_file_ctime
+      CMAKE_CXX_COMPILER_LAUNCHER: ccache
+      CXXFLAGS: ${{ matrix.part == 'long' && '--coverage -fprofile-update=atomic' || '' }}
+    steps:
+      - run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends ca-certificates ccache gcovr git zstd
+          git config --system safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: ${{ env.CCACHE_DIR }}
+          key: ccache-${{ matrix.part }}-${{ github.sha }}
+          restore-keys: ccache-${{ matrix.part }}-
+      - if: matrix.part == 'ci'
+        run: .ci/run
+      - if: matrix.part != 'ci'
+        run: ./test --full ${{ matrix.part }}
+      - if: matrix.part == 'long' && !cancelled()
+        run: |
+          mkdir build/coverage
+          gcovr --filter '(ragfs|openviking|python|plugins)/' --exclude '.*_test[.]cc' --print-summary \
+            --html-details build/coverage/index.html build/debug
+      - if: matrix.part == 'long' && !cancelled()
+        uses: actions/upload-artifact@v4
+        with:
+          name: coverage
+          path: build/coverage
