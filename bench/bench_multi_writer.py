@@ -27,7 +27,7 @@ import upstream  # noqa: E402
 from hosts import Host, Link  # noqa: E402
 from nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree  # noqa: E402
 from redis_server import RedisServer  # noqa: E402
-from s3_test import minio_process  # noqa: E402
+from s3_servers import minio_process  # noqa: E402
 from support import reserved_port  # noqa: E402
 
 S3_DELAY_S = 0.015

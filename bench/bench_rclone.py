@@ -21,7 +21,7 @@ sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "python")]
 
 import paired  # noqa: E402
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command  # noqa: E402
-from s3_test import responds  # noqa: E402
+from s3_servers import responds  # noqa: E402
 from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
 
 FILES = {**{f"f{number:02}.md": random.randbytes(4096) for number in range(20)}, "large.bin": random.randbytes(8 << 20)}

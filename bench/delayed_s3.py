@@ -11,7 +11,7 @@ import urllib.parse
 from dataclasses import dataclass
 from pathlib import Path
 
-from s3_test import KEY, SECRET, minio_process
+from s3_servers import KEY, SECRET, minio_process
 from support import BUILD, reserved_port, run
 
 LATENCY_MS = 15

@@ -11,7 +11,7 @@ from pathlib import Path
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
 from hosts import Host
 from paired import in_parallel
-from s3_test import responds
+from s3_servers import responds
 from support import BUILD, ServerProcess, reserved_port
 
 PREFIX = "served"

@@ -38,7 +38,7 @@ def machine() -> dict:
 
 def measure(name: str, mode: str) -> dict:
     """Runs one benchmark and returns its entry of results.json: its last line of output as "result", or an "error"."""
-    entry = {"mode": mode, "commit": commit(), "date": datetime.date.today().isoformat()}
+    entry = {"mode": mode, "commit": commit(), "date": datetime.date.today().isoformat(), "machine": machine()}
     command = [report.ROOT / "bench/run", name, *(["--quick"] if mode == "quick" else [])]
     last_line = ""
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
@@ -67,9 +67,7 @@ def parse_options():
 def main() -> int:
     options = parse_options()
     resumes = options.resume and report.RESULTS.exists()  # a run may be interrupted before its first result
-    run = json.loads(report.RESULTS.read_text()) if resumes else {"machine": machine(), "benchmarks": {}}
-    if run["machine"] != machine():
-        sys.exit(f"bench/run all: {report.RESULTS} is from another machine. Start a new run without --resume.")
+    run = json.loads(report.RESULTS.read_text()) if resumes else {"benchmarks": {}}
     entries = run["benchmarks"]
     pending = [name for name in SECTIONS if name not in options.skip and "result" not in entries.get(name, {})]
     for number, name in enumerate(pending, start=1):

@@ -2,10 +2,12 @@
 
 #include <fmt/format.h>
 
+#include <atomic>
 #include <cstdlib>
 #include <functional>
 
 #include "bench/stack.h"
+#include "ragfs/backends/s3/key_codec.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
 
@@ -23,16 +25,16 @@ struct Cost {
 };
 
 // Runs `operation` for each index in `order` and returns the mean cost.
-Cost cost_of(const proxy_test::HttpProxy& proxy, const std::vector<uint32_t>& order,
+Cost cost_of(const std::atomic<uint64_t>& data_requests, const std::vector<uint32_t>& order,
              const std::function<bool(uint32_t)>& operation) {
-  const uint64_t requests = proxy.requests();
+  const uint64_t requests = data_requests.load();
   const int64_t start_ns = now_ns();
   for (const uint32_t i : order) {
     if (!operation(i)) std::abort();
   }
   const auto count = static_cast<double>(order.size());
   return {static_cast<double>(now_ns() - start_ns) / 1e6 / count,
-          static_cast<double>(proxy.requests() - requests) / count};
+          static_cast<double>(data_requests.load() - requests) / count};
 }
 
 void fill(const S3Server& server, const std::string& prefix, uint32_t count) {
@@ -63,6 +65,7 @@ bool grep(FileSystem& fs, uint32_t objects) {
 void measure_s3(const Options& options, Report& report) {
   const uint32_t objects = options.quick ? 3'000 : 10'000;
   const S3Server server;
+  std::atomic<uint64_t> data_requests{0};  // without those for the epoch record, which depend on the elapsed time
   proxy_test::HttpProxy proxy(server.port());
   MountConfig mount{.type = "s3fs"};
   mount.s3.endpoint = proxy.endpoint();
@@ -80,14 +83,17 @@ void measure_s3(const Options& options, Report& report) {
   for (uint32_t i = 0; i < kFiles; ++i) {
     if (!plain.fs().write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
   }
-  proxy.set_handler([](const proxy_test::ProxyRequest&) { return proxy_test::ProxyAction{.delay_ms = kLatencyMs}; });
+  proxy.set_handler([&](const proxy_test::ProxyRequest& request) {
+    if (!request.target.ends_with(s3::kEpochRecordName)) ++data_requests;
+    return proxy_test::ProxyAction{.delay_ms = kLatencyMs};
+  });
 
   const auto draws = zipf_draws(kFiles, 1.0, options.quick ? 200 : 1'000, 7);
   const std::vector<uint32_t> once = {0};
   const std::vector<uint32_t> lists(20, 0);
   const auto add = [&](std::string_view name, const Stack& stack, const std::vector<uint32_t>& order,
                        const std::function<bool(FileSystem&, uint32_t)>& operation) {
-    const Cost cost = cost_of(proxy, order, [&](uint32_t i) { return operation(stack.fs(), i); });
+    const Cost cost = cost_of(data_requests, order, [&](uint32_t i) { return operation(stack.fs(), i); });
     report.add(fmt::format("s3_20ms_{}_ms", name), cost.ms);
     report.add(fmt::format("s3_20ms_{}_requests", name), cost.requests);
   };
