@@ -264,7 +264,7 @@ class Store:
         if "MC_LOG_LEVEL" not in os.environ:
             os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # it logs errors that callers receive anyway
         try:
-            import mooncake.store as module  # noqa: PLC0415: the import reads the environment
+            import mooncake.store as module
         except ImportError as error:
             raise InvalidOptions(f"{sys.executable} has no Mooncake client ({error}); pip install "
                                  f"mooncake-transfer-engine-non-cuda==0.3.13.post1, and set that interpreter in "

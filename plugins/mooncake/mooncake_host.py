@@ -29,8 +29,7 @@ from collections.abc import Callable
 sys.dont_write_bytecode = True  # the installation directory must not change
 sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
 from mooncake_adapter import (  # noqa: E402
-    INTERNAL, INVALID, MAX_KEYS, MISS, NOT_SUPPORTED, OK, RESULT_FIELDS, TOO_SMALL, UNAVAILABLE,
-    InvalidOptions, Items, Store, Unreachable,
+    INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE, InvalidOptions, Items, Store, Unreachable,
 )
 
 WIRE_VERSION = 1
@@ -175,7 +174,7 @@ class Server:
         message = ""
         try:
             results = call(*arguments)
-        except Exception as error:  # noqa: BLE001: a failed call must not stop the host
+        except Exception as error:  # a failed call must not stop the host
             results = [INTERNAL, 0, 0, 0] * sum(header[6] for header, _ in frames)
             message = f"{type(error).__name__}: {error}"
         at = 0

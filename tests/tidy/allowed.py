@@ -1,14 +1,5 @@
 """Exceptions to the style rules, each with its reason. An exception that is no longer needed fails the test."""
 
-# Files over 600 lines.
-LONG_FILES: dict[str, str] = {}
-
-# Functions over 70 lines, as "file:function".
-LONG_FUNCTIONS = {
-    "ragfs/config/s3_fields.cc:s3_fields": "a table with one row per configuration key",
-    "ragfs/config/keys_test.cc:rows": "a table with one row per configuration key",
-}
-
 # Raw `new`.
 RAW_NEW = {
     "ragfs/clients/s3/session_pool.cc": "never destroyed, because threads may use it while the process exits",
@@ -18,6 +9,7 @@ RAW_NEW = {
 
 # `throw`.
 THROWS = {
+    "ragfs/base/thread_pool_test.cc": "simulates a task that fails",
     "tests/s3/s3_server.cc": "fails the test if its server does not start",
     "tests/redis/redis_groups.cc": "a test whose servers do not start fails, whatever it is about",
     "tests/redis/redis_server.cc": "fails the test if its server does not start",
@@ -35,7 +27,7 @@ THROWS = {
 SLEEPS = {
     "ragfs/backends/local/rewrite_lock.cc": "the kernel has no timed wait for a file lock",
     "openviking/snapshots/local_git_storage.cc": "the kernel has no timed wait for a file lock",
-    "ragfs/backends/local/local_writes.cc": "waits for the next tick of the kernel's file-time clock",
+    "ragfs/backends/local/file_metadata.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/encryption/encrypted_file_system.cc": "backoff while another process holds the file's lock",
     "ragfs/encryption/key_record.cc": "backoff while another process holds the guard file's lock",
     "ragfs/locks/leases/lock_file_io.cc": "another process sends no notification when it has finished with a lock file",
@@ -55,7 +47,6 @@ SLEEPS = {
     "tests/plugins/fakes/slow_engine.cc": "simulates a slow engine",
     "tests/plugins/engine_fixture.cc": "polls the state of another process",
     "ragfs/providers/plugin/offload_disk_test.cc": "polls for a file that the monitor's thread creates",
-    "bench/slow_file_system.h": "simulates a slow backend",
 }
 
 # Writing to std::cout or std::cerr outside ragfs/cli.

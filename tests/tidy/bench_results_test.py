@@ -6,8 +6,8 @@ import sys
 from support import ROOT
 
 sys.path.append(str(ROOT / "bench"))
-import report  # noqa: E402
-from report_tables import verdict  # noqa: E402
+import report
+from report_tables import verdict
 
 
 def test_page_is_generated():

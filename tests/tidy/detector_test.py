@@ -7,42 +7,6 @@ import source
 import text_test
 
 
-def functions_of(text: str) -> list[tuple[str, int]]:
-    """Runs the function detector on `text` as if it were a project file."""
-    real_text = source.text
-    source.code.cache_clear()
-    source.text = lambda name: text if name == "example.cc" else real_text(name)
-    try:
-        return [(name, count) for name, _, count in text_test.functions("example.cc")]
-    finally:
-        source.text = real_text
-        source.code.cache_clear()
-
-
-def test_detects_long_functions():
-    example = """namespace a {
-struct S final : Base<int> {
-  S() : x_(1) {
-  }
-  bool operator==(const S& o) const { return true; }
-  int x_[2] = {1, 2};
-};
-Result<void> Class::method(const Context& ctx,
-                           std::string_view text = "}{") const {
-  if (x) {
-    for (auto& y : z) { call([&] { return 1'000; }); }
-  }
-}  // }
-enum class E : int { a, b };
-TEST(Suite, Name) {
-  EXPECT_TRUE(true);
-}
-}
-"""
-    found = functions_of(example)
-    assert found == [("S", 2), ("operator==", 1), ("Class::method", 5), ("TEST", 3)], "functions and their lines"
-
-
 def test_detects_banned_words():
     bad = ["std::mutex m;", "auto* p = new Foo();", "throw 1;", 'printf("x");', "std::cout << 1;",
            "using namespace std;", "std::this_thread::sleep_for(1ms);", "TEST(A, DISABLED_B)", "GTEST_SKIP();"]

@@ -94,7 +94,9 @@ def test_runbook_has_every_health_result():
     reasons.update(re.findall(r'Reason = "([^"]+)"', source.text("ragfs/runtime/health/health_rules.h")))
     states = re.findall(r'case State::\w+: return "(\w+)"', source.text("ragfs/cache/provider.cc"))
     reasons.update(f"the disk is {state}" for state in states if state != "serving")
-    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"', source.text("ragfs/server/routes/status.cc"))
+    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"',
+                         
+                          source.text("ragfs/server/routes/status.cc"))
     reasons.update(problem.replace("{}", "N") for problem in problems)
     assert len(reasons) >= 18, f"the detector found only {reasons}"
     assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/runbook.md"))) == set()

@@ -30,7 +30,12 @@ MAY_INCLUDE = {
     "ragfs/coordination/*": [*CORE, "ragfs/coordination"],
     "ragfs/coordination/redis": [*CORE, "ragfs/coordination", "ragfs/clients/redis"],
     "ragfs/backends/*": [*CORE, "ragfs/clients", "ragfs/coordination", "ragfs/json", "ragfs/locks"],
-    "ragfs/cache": [*CORE, "ragfs/coordination", "ragfs/locks"],
+    "ragfs/cache": [*CORE, "ragfs/cache", "ragfs/coordination", "ragfs/locks"],
+    "ragfs/cache/coherence": [*CORE, "ragfs/coordination", "ragfs/locks", "ragfs/cache/format", "ragfs/cache/stats",
+                              "ragfs/cache/tiers"],
+    "ragfs/cache/format": CORE,
+    "ragfs/cache/stats": [*CORE, "ragfs/cache/format"],
+    "ragfs/cache/tiers": [*CORE, "ragfs/coordination"],
     "ragfs/providers/*": [*CORE, "ragfs/cache"],
     "ragfs/providers/dynamic": [*CORE, "ragfs/clients/dynamic"],
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],
@@ -45,11 +50,11 @@ MAY_INCLUDE = {
     "plugins/host": ["ragfs/base"],
     "openviking": RUNTIME,
     "python": [*RUNTIME, "openviking"],
-    "tools/*": [*RUNTIME, "ragfs/cli", "tests/support/scripted"],
+    "tools/*": [*RUNTIME, "ragfs/cli", "tests/support"],
 }
 UNRESTRICTED = ("tests/", "bench/")
 # What unit tests may include in addition to the dependencies of their component.
-TEST_FIXTURES = ["tests", "ragfs/backends/mem", "ragfs/locks"]
+TEST_FIXTURES = ["tests", "ragfs/backends/mem", "ragfs/backends/queue", "ragfs/locks"]
 
 
 def component(name: str) -> tuple[str, list[str]] | None:

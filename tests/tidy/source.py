@@ -93,7 +93,8 @@ def public_headers() -> frozenset[str]:
 def includes(name: str) -> list[tuple[int, str]]:
     """Returns (line, path relative to the project root) for each #include "..." and each #include <ragfs/...>."""
     found = re.finditer(r'#include (?:"|<(?=ragfs/))([^">]+)[">]', text(name))
-    return [(line_of(text(name), match.start()), f"include/{match[1]}" if match[1] in public_headers() else match[1])
+    root = "examples/" if name.startswith("examples/") else ""  # a separate project
+    return [(line_of(text(name), match.start()), ("include/" if match[1] in public_headers() else root) + match[1])
             for match in found if match.start() == 0 or text(name)[match.start() - 1] == "\n"]
 
 

@@ -18,12 +18,12 @@ from pathlib import Path
 import pytest
 
 import source
-from support import CLANG_BUILD, JOBS, build_with_clang, run
+from support import BUILD, CLANG_BUILD, JOBS, build_with_clang, installed_tool, run
 
 CACHE = Path(os.environ.get("RAGFS_TIDY_CACHE")
              or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy")
 DISABLED_FOR_TESTS = ["clang-analyzer-*", "performance-*", "bugprone-narrowing-conversions",
-                      "bugprone-unused-return-value", "bugprone-string-constructor"]
+                      "bugprone-unused-return-value", "bugprone-string-constructor", "readability-function-size"]
 
 
 @dataclass(frozen=True)
@@ -42,8 +42,21 @@ def version(tool: str) -> str:
 
 @cache
 def units() -> list[Unit]:
-    """Builds the clang preset, for its precompiled headers. Returns its units, each source file in only one."""
+    """Builds the clang preset, for its precompiled headers, and returns its units."""
     build_with_clang("all")
+    return configured_units()
+
+
+def unified_source(unit: Unit) -> Path:
+    # The static analyzer enters included .cc files only if the main file has this name (a convention of WebKit).
+    file = CLANG_BUILD / "tidy" / f"UnifiedSource_{unit.name}.cc"
+    file.parent.mkdir(exist_ok=True)
+    file.write_text("".join(f'#include "{source.ROOT / name}"  // NOLINT\n' for name in unit.sources))
+    return file
+
+
+def configured_units() -> list[Unit]:
+    """Returns the units of the clang preset, each source file in only one."""
     found, unseen = [], set(source.cpp())
     for entry in json.loads((CLANG_BUILD / "compile_commands.json").read_text()):
         words = shlex.split(entry["command"])
@@ -109,7 +122,6 @@ def test_clang_format():
 
 @pytest.mark.full
 def test_clang_build():
-    """Includes clang's thread-safety analysis."""
     build_with_clang("all")
 
 
@@ -118,10 +130,7 @@ def test_clang_tidy():
     """Checks whole unity units, because most of the time goes to the standard headers. Tests skip pedantic checks."""
 
     def command(unit: Unit) -> list[str]:
-        # The static analyzer enters included .cc files only if the main file has this name (a convention of WebKit).
-        file = CLANG_BUILD / "tidy" / f"UnifiedSource_{unit.name}.cc"
-        file.parent.mkdir(exist_ok=True)
-        file.write_text("".join(f'#include "{source.ROOT / name}"  // NOLINT\n' for name in unit.sources))
+        file = unified_source(unit)
         disabled = []
         if any(name.endswith("_test.cc") or name.startswith("tests/") for name in unit.sources):
             disabled = DISABLED_FOR_TESTS
@@ -133,18 +142,41 @@ def test_clang_tidy():
     run_cached("clang-tidy", units(), command, source.text(".clang-tidy"))
 
 
-def test_scripts_parse():
-    problems = []
+@pytest.mark.release
+def test_thread_safety_analysis():
+    """Only parses the product, which takes a fraction of the time of test_clang_build()."""
+    build_with_clang(*(f"ragfs_profile_{name}" for name in ("hot", "warm", "cold")))
+    product = [unit for unit in configured_units() if not unit.name.startswith("tests.")
+               and unit.sources[0].startswith(("ragfs/", "openviking/", "python/"))]
+    assert len(product) > 30
+    run_cached("thread-safety", product,
+               lambda unit: ["clang++-19", *unit.flags, "-fsyntax-only", str(unified_source(unit))])
+
+
+@pytest.mark.integration
+def test_ruff():
+    run([installed_tool("venv/bin/ruff"), "check", "--no-cache", *source.matching(".py", ".pyi")], cwd=source.ROOT)
+
+
+@pytest.mark.integration
+def test_shellcheck():
+    scripts = [name for name in source.scripts() if re.fullmatch(r"#!.*\b(ba)?sh", source.lines(name)[0])]
+    run(["shellcheck", *scripts], cwd=source.ROOT)
+
+
+@pytest.mark.integration
+def test_actionlint():
+    workflows = [name for name in source.files() if name.startswith(".github/workflows/")]
+    run([installed_tool("servers/bin/actionlint"), *workflows], cwd=source.ROOT)
+
+
+@pytest.mark.integration
+def test_stubs_match_the_module(tmp_path):
+    (tmp_path / "ragfs_python.pyi").write_text(source.text("python/stubs/ragfs_python-stubs/__init__.pyi"))
+    run([installed_tool("venv/bin/python3"), "-m", "mypy.stubtest", "--concise", "ragfs_python"], cwd=tmp_path,
+        env={"PYTHONPATH": BUILD / "python"})
+
+
+def test_scripts_are_executable():
     for name in source.scripts():
-        first = source.lines(name)[0]
-        if name.endswith(".py") or "python" in first:
-            try:
-                compile(source.text(name), name, "exec")
-            except SyntaxError as error:
-                problems.append(f"{name}:{error.lineno}: {error}")
-        elif "bash" in first:
-            done = subprocess.run(["bash", "-n", name], cwd=source.ROOT, capture_output=True, text=True, check=False)
-            assert done.returncode == 0, f"{name}: {done.stderr}"
-        if first.startswith("#!"):
-            assert os.access(source.ROOT / name, os.X_OK), f"{name} has a #! line and is not executable"
-    assert not problems, "\n".join(problems)
+        assert not source.text(name).startswith("#!") or os.access(source.ROOT / name, os.X_OK), name
