@@ -9,7 +9,7 @@ output=build/packages
 
 build_deb() {
   scripts/install_packages.sh build packaging
-  scripts/build.sh release ragfs_programs ragfs_shared ragfs_openviking
+  scripts/build.sh release ragfs_programs ragfs_shared
   cpack --config build/release/CPackConfig.cmake -B "$scratch"
   rm -f "$output"/*.deb
   mv "$scratch"/*.deb "$output"

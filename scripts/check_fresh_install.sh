@@ -30,6 +30,7 @@ create_root() {
 
 # Runs a command in the clone. Private mount and PID namespaces clean up its mounts and processes when it exits.
 run_in_root() {
+  # shellcheck disable=SC2016 # the inner shell expands it
   unshare --mount --pid --fork --kill-child bash -ec '
     mount --bind "$0" "$0"
     mount -t proc proc "$0/proc"

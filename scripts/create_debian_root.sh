@@ -11,6 +11,7 @@ fi
 suite=$1 root=$2
 shift 2
 
+# shellcheck disable=SC2016 # apt expands it
 mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)}
 unshare --mount debootstrap --variant=minbase --include="sudo$(IFS=,; echo "${*:+,$*}")" "$suite" "$root" \
   ${mirror:+"$mirror"}

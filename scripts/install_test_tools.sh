@@ -3,13 +3,13 @@
 #
 #   scripts/install_test_tools.sh [servers] [venv] [prometheus]     (default: all)
 #
-#   servers     build/servers: test servers from conda-forge; needs micromamba, mamba or conda on the PATH
+#   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly SERVERS=(minio-server=2025.01.20 seaweedfs=4.18 valkey-server=9.1.0)
+readonly SERVERS=(actionlint=1.7.12 minio-server=2025.01.20 seaweedfs=4.18 valkey-server=9.1.0)
 readonly PYTHON=/usr/bin/python3
 
 die() {

@@ -1,25 +1,28 @@
 """Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
+import contextlib
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from xml.etree import ElementTree
+
+from ctest_batches import run_tests
 
 HELP = """\
 levels:
   ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
-  ./test --integration   other servers, failovers and failing disks; cache and store under ASan and TSan
+  ./test --integration   other servers, failovers and failing disks; linters; ASan and TSan; the wheel in OpenViking
   ./test --full          everything, at full length
 
 parts of --full:
   long                   the first two levels
   asan, tsan             the C++ tests of all levels under a sanitizer
-  extra                  tests labelled "full": clang, clang-tidy, fuzzers, the wheel, OpenViking, long searches
+  extra                  tests labelled "full": clang, clang-tidy, fuzzers, packages, OpenViking, long searches
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
@@ -39,19 +42,23 @@ environment:
 
 @dataclass(frozen=True)
 class Stage:
-    """The tests of one CMake preset that have any of `labels`. `target` builds them."""
+    """The tests of one CMake preset that have any of `labels`. `target` builds them.
+
+    Tests that compile the preset "release" themselves set `needs_release`, so that it can be built ahead of them.
+    """
 
     preset: str
     labels: tuple[str, ...]
     target: str = "all"
+    needs_release: bool = False
 
 
 QUICK = [Stage("debug", ("quick",))]
 INTEGRATION = [Stage("debug", ("integration",)), Stage("asan", ("core",), "core_tests"),
-               Stage("tsan", ("core",), "core_tests")]
-ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
+               Stage("tsan", ("core",), "core_tests"), Stage("debug", ("release",), needs_release=True)]
+ALL_LEVELS = [Stage("debug", ("quick", "integration", "release", "full"))]
 PARTS = {
-    "long": Stage("debug", ("quick", "integration")),
+    "long": Stage("debug", ("quick", "integration", "release")),
     "asan": Stage("asan", ("quick", "integration", "full")),
     "tsan": Stage("tsan", ("quick", "integration", "full")),
     "extra": Stage("debug", ("full",)),
@@ -86,14 +93,14 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
 
 
 def select_tests(build: Path, labels: tuple[str, ...], pattern: re.Pattern) -> list[dict]:
-    """Returns the name, labels and CTest number of each matching test."""
+    """Returns the name, labels, command and CTest properties of each matching test."""
     listing = json.loads(subprocess.check_output(["ctest", "--show-only=json-v1"], cwd=build))
     selected = []
-    for number, test in enumerate(listing["tests"], start=1):
+    for test in listing["tests"]:
         properties = {entry["name"]: entry["value"] for entry in test.get("properties", [])}
         own_labels = set(properties.get("LABELS", []))
         if own_labels.intersection(labels) and any(map(pattern.search, [test["name"], *own_labels])):
-            selected.append({"number": number, "name": test["name"], "labels": own_labels})
+            selected.append({**test, "labels": own_labels, "properties": properties})
     return selected
 
 
@@ -106,11 +113,11 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     build = Path("build", stage.preset)
     run_script("build", stage.preset, stage.target)
     tests = select_tests(build, stage.labels, options.pattern)
-    levels = {"integration", "full"} & {label for test in tests for label in test["labels"]}
+    levels = {"integration", "release", "full"} & {label for test in tests for label in test["labels"]}
     if options.list or not levels or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
         return tests
     try:
-        run_script("install_packages", "integration", *levels)
+        run_script("install_packages", "integration", *(levels & {"full"}))
         run_script("install_test_tools")
     except subprocess.CalledProcessError:
         if not options.pattern.pattern:
@@ -120,24 +127,25 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     return select_tests(build, stage.labels, options.pattern)
 
 
-def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
-    """Runs the tests. Maps each name to "passed", "failed" or "skipped"; a test without a result has failed."""
-    report = build.resolve() / "junit.xml"
-    report.unlink(missing_ok=True)
-    numbers = ",".join(str(test["number"]) for test in tests)
-    # One more job than cores, because many tests wait for a server.
-    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
-    subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
-                    "--output-junit", report, "--tests-information", f"0,0,0,{numbers}"],
-                   cwd=build, stdin=subprocess.DEVNULL, check=False)
-    results = {test["name"]: "failed" for test in tests}
-    for case in ElementTree.parse(report).iter("testcase") if report.exists() else []:
-        skipped = case.find("skipped")
-        if case.get("status") == "run":
-            results[case.get("name")] = "passed"
-        elif skipped is not None and skipped.get("message").startswith("SKIP_"):
-            results[case.get("name")] = "skipped"
-    return results
+def use_idle_time_only() -> None:
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    with contextlib.suppress(OSError):  # with autogroups, the kernel first divides the time between sessions
+        Path("/proc/self/autogroup").write_text("19")
+
+
+@contextlib.contextmanager
+def building_ahead(current: Stage, later: list[Stage]):
+    """Builds the later stages while tests wait for servers and timeouts. prepare() finishes, and shows any errors."""
+    builds = [f"{stage.preset} {stage.target}" for stage in later if stage.preset != current.preset]
+    builds += ["release ragfs ragfs_openviking_client" for stage in later if stage.needs_release]
+    with subprocess.Popen(" && ".join(f"scripts/build.sh {build}" for build in builds), shell=True,
+                          stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True,
+                          preexec_fn=use_idle_time_only) as process:
+        try:
+            yield
+        finally:
+            os.killpg(process.pid, signal.SIGTERM)
+            process.communicate()  # the pipe closes when Ninja has ended too
 
 
 def summarize(results: dict[str, str], allow_skips: bool) -> int:
@@ -158,13 +166,14 @@ def main() -> int:
     results = {}
     try:
         run_script("install_packages", "build", "python", "test")
-        for stage in options.stages:
+        for number, stage in enumerate(options.stages, start=1):
             tests = prepare(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             if options.list:
                 results |= {prefix + test["name"]: "listed" for test in tests}
             elif tests:
-                stage_results = run_tests(Path("build", stage.preset), tests)
+                with building_ahead(stage, options.stages[number:] if options.integration else []):
+                    stage_results = run_tests(Path("build", stage.preset), tests)
                 results |= {prefix + name: result for name, result in stage_results.items()}
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"

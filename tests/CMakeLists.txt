@@ -37,7 +37,7 @@ function(ragfs_test name)
 endfunction()
 
 ragfs_test(base FOLDERS ragfs/base)
-ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks)
+ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends_mem)
 ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
 ragfs_test(coordination FOLDERS ragfs/coordination
            DEPS ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch)
@@ -49,8 +49,6 @@ ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/support/scripted
 ragfs_test(config FOLDERS ragfs/config ragfs/json ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
 ragfs_test(server FOLDERS ragfs/server DEPS ragfs_server)
 ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_openviking_client ragfs_test_servers)
-ragfs_test(openviking FOLDERS openviking/provider SOURCES ../openviking/provider/library.cc
-           DEPS ragfs_openviking_provider ragfs_test_servers RUNS ragfs-engine-host)
 
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
@@ -58,7 +56,8 @@ ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
 ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_coordination_epoch ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
-ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host ragfs_openviking)
+ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers
+           RUNS ragfs-engine-host fake_provider)
 ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)
@@ -77,6 +76,11 @@ endif()
 
 ragfs_engine_plugin(slow plugins/fakes/slow_engine.cc)
 
+# A library for the provider `dynamic`. Its copy of our Redis client is hidden from the program that loads it.
+add_library(fake_provider MODULE plugins/fakes/fake_provider.cc)
+target_link_libraries(fake_provider PRIVATE ragfs_clients_redis PkgConfig::JSON -Wl,--exclude-libs,ALL -Wl,-Bsymbolic)
+set_target_properties(fake_provider PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 # The native Mooncake plugin, linked with a stand-in for libmooncake_store.
 add_library(test_mooncake_store STATIC plugins/mooncake_library/library.cc)
 target_include_directories(test_mooncake_store SYSTEM PUBLIC plugins/mooncake_library)
@@ -86,6 +90,9 @@ target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
 
 add_custom_target(core_tests)
 add_dependencies(core_tests cache_test coherence_test coordination_test store_test)
+if(RAGFS_SANITIZE MATCHES "address")
+  add_dependencies(core_tests server_test)
+endif()
 
 # pytest lists its cases at build time, like the GoogleTest programs.
 get_directory_property(Python_EXECUTABLE DIRECTORY ${PROJECT_SOURCE_DIR}/python DEFINITION Python_EXECUTABLE)

@@ -1,4 +1,4 @@
-# Gives each test its level (the label quick, integration or full) and its other CTest properties.
+# Gives each test its level (the label quick, integration, release or full) and its other CTest properties.
 # CTest includes this file after discovering the tests; register.cmake.in sets the upper-case variables.
 #
 # GoogleTest cases are named PROGRAM.SUITE.CASE and are matched against the patterns below. pytest cases use markers.
@@ -15,7 +15,8 @@ set(integration
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)")
+set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)"
+         "^engines[.]Near/.*/WithNearTier")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
@@ -25,8 +26,14 @@ set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)"
            "^engines[.]CaseC08[.]FallsBackToSocket")
 
+# These cases leave the process as they found it, so ./test runs those of one suite together.
+set(batched "^(cache|contract|coherence|fs)[.]" "^(s3|sql)[.]")
+
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|coordination|store)[.]")
+if(SANITIZE MATCHES "address")
+  list(APPEND core "^server[.]")  # it parses what strangers send
+endif()
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
 
@@ -52,12 +59,14 @@ endif()
 function(ragfs_set_labels name labels)
   if("full" IN_LIST labels)
     list(REMOVE_ITEM labels integration core)
-  elseif(NOT "integration" IN_LIST labels)
+  elseif(NOT "integration" IN_LIST labels AND NOT "release" IN_LIST labels)
     list(APPEND labels quick)
   endif()
   set(timeout_s 600)
   if("full" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
     set(timeout_s 14400)
+  elseif("release" IN_LIST labels)
+    set(timeout_s 1800)
   endif()
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment}" TIMEOUT ${timeout_s}
                        WORKING_DIRECTORY ${SOURCE_DIR})
@@ -73,7 +82,7 @@ foreach(program ${PROGRAMS})
       continue()
     endif()
     set(labels ${program})
-    foreach(label integration full serial core deployment)
+    foreach(label integration full serial core deployment batched)
       foreach(pattern ${${label}})
         if(name MATCHES "${pattern}")
           list(APPEND labels ${label})

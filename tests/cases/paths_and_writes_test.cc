@@ -266,7 +266,7 @@ TEST_P(CaseA41Cached, CachesFilesOfZeroToFourBytes) {
     const std::string content(size, '\x07');
     ASSERT_TRUE(write("/f", content));
     expect_read("/f", content);
-    EXPECT_TRUE(domain->new_epoch());
+    EXPECT_TRUE(domain->flush());
     expect_read("/f", content);  // now cached by a fill instead of the write
     EXPECT_EQ(stat_size("/f"), std::to_string(size));
   }

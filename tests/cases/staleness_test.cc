@@ -84,10 +84,11 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseC20, all_stacks(), stack_name);
 class CaseD05 : public CachedStack {};
 // Reported bug: a corrupted byte of a cached object reached the application, especially in range reads.
 TEST_P(CaseD05, CorruptedByteIsAMissAndIsCounted) {
-  CoherenceConfig config;
-  config.verify_dram = VerifyDram::always;
-  open_stack(config, {});
-  domain = std::make_shared<CoherenceDomain>(config, provider);
+  open_stack({}, {});
+  ProviderCapabilities remote = ScriptedProvider::all_capabilities();
+  remote.zero_copy = false;  // of the hits in this process's memory, only a sample is verified
+  provider->set_capabilities(remote);
+  domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), provider);
   cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
   put_in_backend("/f", "0123456789");
   EXPECT_EQ(read("/f"), "0123456789");
@@ -332,7 +333,7 @@ TEST_P(CaseD44Cached, AllReadersSeeSameMtime) {
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);
   (void)list("/");
-  EXPECT_TRUE(domain->new_epoch());  // as if evicted
+  EXPECT_TRUE(domain->flush());  // as if evicted
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   (void)list("/");
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);

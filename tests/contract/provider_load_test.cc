@@ -5,7 +5,7 @@
 #include <latch>
 #include <thread>
 
-#include "ragfs/cache/guarded_provider.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
 #include "tests/contract/measuring_provider.h"
 #include "tests/contract/provider_contract.h"
 

@@ -15,7 +15,6 @@ import pytest
 from deployed import errors, ragfs, server, succeeds
 from git_checks import MAIN, scenario
 from s3_deployed import MEMORY_LOCKS, cli, endpoint, module_calls, objects_below, send, session, use_keys
-from s3_test import minio  # noqa: F401: a fixture
 from support import installed_tool, run, wait_until
 
 pytestmark = pytest.mark.integration

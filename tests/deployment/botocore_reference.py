@@ -12,7 +12,7 @@ def access_key(environment: dict) -> str | None:
     os.environ.update(environment)
     try:
         return botocore.session.Session().get_credentials().get_frozen_credentials().access_key
-    except Exception as error:  # noqa: BLE001: botocore has no common class for these
+    except Exception as error:  # botocore has no common class for these
         print(repr(error), file=sys.stderr)
         return None
 

@@ -12,7 +12,7 @@ from deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
 from git_checks import MAIN, scenario
 from s3_deployed import (DENIED, MEMORY_LOCKS, NOT_IMPLEMENTED, Request, cli, endpoint, module_calls, objects_below,
                          put_objects, send, session, use_keys)
-from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
+from s3_servers import KEY, SECRET
 from support import installed_tool, reserved_port, wait_until
 
 pytestmark = pytest.mark.integration

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from database_servers import database_server, pgbouncer, postgresql, psql, psql_command  # noqa: F401
+from database_servers import database_server, pgbouncer, psql, psql_command
 from deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
 from mariadb_proxy import ResettingProxy
 from support import reserved_port, run

@@ -40,8 +40,8 @@ def configurations():
 
 
 def problem_of(file: Path, text: str) -> str:
-    # The check opens a provider library, so ours replaces the one that the reader is told to install.
-    file.write_text(re.sub(r"/opt/[\w/]+\.so", str(BUILD / "libragfs_openviking.so"), text))
+    # The check opens a provider library, so a fake replaces the one that the reader is told to install.
+    file.write_text(re.sub(r"/opt/[\w/]+\.so", str(BUILD / "libfake_provider.so"), text))
     result = subprocess.run([BUILD / "ragfs", "config", "check", file.name], cwd=file.parent, capture_output=True,
                             text=True, timeout=300, check=False)
     # This plugin needs an SDK that only the integration level installs. Invalid settings are reported before it.

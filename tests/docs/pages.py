@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.path += [str(Path(__file__).parents[1]), str(Path(__file__).parents[1] / "upstream")]
-from fake_models import FakeModels  # noqa: E402
-from support import ROOT, reserved_port, run  # noqa: E402
+from fake_models import FakeModels
+from support import ROOT, reserved_port, run
 
 # Never run from a page: the first does not exit, and the second runs these tests. check_fresh_install.sh runs both.
 ENTRY_POINTS = re.compile(r"\./(run|test) *(#.*)?$")

@@ -60,7 +60,6 @@ class TierRun {
                                            .bucket_bytes = 256 << 10,
                                            .min_free_bytes = 0,
                                            .max_tombstones = max_tombstones}},
-                                .admit_all = true,
                                 .promote_hits = 2,
                                 .flush_ms = 2,
                                 .removal_wait_ms = 10'000},  // a late tombstone may be lost, as documented

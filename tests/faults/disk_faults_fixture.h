@@ -58,7 +58,6 @@ class DiskFaults : public testing::Test {
                        .bucket_bytes = 1 << 20,
                        .min_free_bytes = 1 << 20,
                        .hang_timeout_ms = 60'000}},
-            .admit_all = true,
             .promote_hits = 0,
             .flush_ms = 1};
   }

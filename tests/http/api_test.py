@@ -124,7 +124,7 @@ def test_searches(server):
 def test_cache_routes(server):
     """Statistics count the hits, and an external change becomes visible after an invalidation."""
     server.request("PUT", "/api/v1/files?path=/local/a", b"old")
-    read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2]  # noqa: E731
+    read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2]
     for _ in range(5):
         assert read() == b"old"
     stats = server.json("GET", "/api/v1/cache/stats")[1]

@@ -16,7 +16,6 @@ from failover_groups import ClusterGroup, SentinelGroup
 from hosts import Host
 from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary
 from redis_server import RedisServer
-from s3_test import minio  # noqa: F401 (a fixture)
 from support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]

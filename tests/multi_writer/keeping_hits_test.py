@@ -15,7 +15,7 @@ from hosts import Host
 from nodes import wait_for
 from ragfs_server import Server
 from redis_server import RedisServer
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import BUILD
 
 pytestmark = pytest.mark.integration

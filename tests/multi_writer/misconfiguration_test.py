@@ -13,7 +13,7 @@ from hosts import Host
 from nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
 from ragfs_server import Server
 from redis_server import RedisServer
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import FULL
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import history
 from hosts import Host
-from s3_test import KEY, SECRET
+from s3_servers import KEY, SECRET
 from workers import OURS, worker_env
 from workload import FILES
 

@@ -7,7 +7,7 @@ import urllib.request
 import pytest
 
 from nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree, summary, wait_for
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import BUILD, FULL, run, stress_seed
 
 

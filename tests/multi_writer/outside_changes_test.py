@@ -11,10 +11,9 @@ from pathlib import Path
 import pytest
 
 import upstream
-from database_servers import postgresql  # noqa: F401 (a fixture)
 from hosts import Host
 from nodes import Node, local_tree, new_s3_tree, wait_for
-from s3_test import minio, minio_process  # noqa: F401 (a fixture)
+from s3_servers import minio_process
 from support import reserved_port, run
 
 REVALIDATE_S = 60

@@ -8,12 +8,10 @@ from collections import Counter
 
 import pytest
 
-from database_servers import postgresql  # noqa: F401 (a fixture)
 from hosts import Host, Link
 from races import FIRST, Call, is_linearizable, race
 from ragfs_server import Server
 from s3_deployed import endpoint, send, use_keys
-from s3_test import minio  # noqa: F401 (a fixture)
 from support import FULL, stress_seed
 
 ROUNDS = 1_000 if FULL else 24

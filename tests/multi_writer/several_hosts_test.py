@@ -6,10 +6,8 @@ import functools
 import pytest
 
 import engine_servers
-from database_servers import postgresql  # noqa: F401 (a fixture)
 from hosts import Host
 from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
-from s3_test import minio  # noqa: F401 (a fixture)
 from support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]

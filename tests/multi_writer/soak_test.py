@@ -20,7 +20,7 @@ from hosts import Host, Link
 from http_workload import ROOT, Workload
 from nodes import port_of
 from ragfs_server import Server
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import FULL, stress_seed
 
 pytestmark = [pytest.mark.full, pytest.mark.serial]
@@ -48,10 +48,9 @@ class Deployment:
         self._stack, self._redis = stack, redis
         self._s3_link, self._redis_link = (stack.enter_context(Link(port)) for port in (port_of(endpoint), redis.port))
         # Small caches and thread pools reach their limits during the warm-up.
-        disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "flush_ms": 500,
-                "read_threads": 2}
+        disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB"}
         self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
-                        self.start_server(embedded={"dram_bytes": "8MiB", "disk": {**disk, "admission": "on_put"}})]
+                        self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk})]
         self.load = Workload(self.servers, seed)
         self._victims = itertools.cycle(self.servers)
 

@@ -5,8 +5,7 @@ import re
 
 import pytest
 
-from database_servers import mariadb, postgresql  # noqa: F401: fixtures
-from roots import database_url, minio, ragfs, s3_root, serving  # noqa: F401: minio and s3_root are fixtures
+from roots import database_url, ragfs, s3_root, serving  # noqa: F401 (a fixture)
 from support import BUILD, ROOT, run
 
 pytestmark = pytest.mark.integration
@@ -49,7 +48,7 @@ def test_sqlite(tmp_path):
     check_procedure("SQLite", tmp_path, f"sqlite:{tmp_path}/tree.db")
 
 
-def test_postgresql(tmp_path, postgresql, monkeypatch):  # noqa: F811
+def test_postgresql(tmp_path, postgresql, monkeypatch):
     for name, value in (("HOST", "127.0.0.1"), ("PORT", str(postgresql["port"])), ("USER", postgresql["user"])):
         monkeypatch.setenv(f"PG{name}", value)
     run(["createdb", "tree"])
@@ -57,12 +56,12 @@ def test_postgresql(tmp_path, postgresql, monkeypatch):  # noqa: F811
                     database_url("postgres", {**postgresql, "database": "restored"}))
 
 
-def test_mariadb(tmp_path, mariadb):  # noqa: F811
+def test_mariadb(tmp_path, mariadb):
     options = f"--no-defaults --socket={tmp_path}/socket"
     check_procedure("MariaDB", tmp_path.parent, database_url("mariadb", mariadb),
                     database_url("mariadb", {**mariadb, "database": "restored"}),
                     {f"\n{program} ": f"\n{program} {options} " for program in ("mariadb", "mariadb-dump")})
 
 
-def test_s3(tmp_path, s3_root):  # noqa: F811
+def test_s3(tmp_path, s3_root):
     check_procedure("S3", tmp_path, "s3://tree/prod", "s3://tree/restored", {"s3://my-agents/": "s3://tree/"})

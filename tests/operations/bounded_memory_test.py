@@ -14,7 +14,7 @@ from subprocess import PIPE
 import pytest
 
 from ragfs_server import HOST, Server
-from roots import CONFLICT, make_tree, minio, ragfs, ragfs_json, s3_root  # noqa: F401: fixtures
+from roots import CONFLICT, make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
 from support import BUILD, wait_until
 
 MIB = 1 << 20
@@ -143,7 +143,7 @@ def test_cli_streams_local_files(tmp_path):
 
 
 @pytest.mark.integration
-def test_cli_streams_s3_objects(tmp_path, s3_root):  # noqa: F811
+def test_cli_streams_s3_objects(tmp_path, s3_root):
     check_cli_streams(s3_root, tmp_path, blocks=160, limit_mib=128)
 
 
@@ -202,8 +202,7 @@ def test_copies_of_a_changing_file_mix_no_versions(tmp_path):
 
 
 @pytest.mark.full
-def test_grep_on_s3_plans_its_reads_in_parts(tmp_path, s3_root):  # noqa: F811
-    """With paths this long, the first part ends after the directory a/z."""
+def test_grep_on_s3_keeps_its_order_across_batches(tmp_path, s3_root):
     deep = "/".join(["d" * 240] * 4)
     sizes = {"a": 1000, "a/z": 1000, "a-b": 20, "b": 20}
     names = [f"{deep}/{directory}/{number:03}" for directory, size in sizes.items() for number in range(size)]

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from recording_proxy import RecordingProxy
-from roots import make_tree, minio, ragfs, ragfs_json, s3_root, serving  # noqa: F401: fixtures
+from roots import make_tree, ragfs, ragfs_json, s3_root, serving  # noqa: F401 (a fixture)
 from support import BUILD, wait_until
 
 pytestmark = pytest.mark.integration

@@ -10,7 +10,7 @@ import pytest
 
 from prometheus_server import PrometheusServer, prometheus_tool
 from ragfs_server import Server
-from s3_test import KEY, SECRET, minio  # noqa: F401: a fixture
+from s3_servers import KEY, SECRET
 from support import BUILD, ROOT, run, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
@@ -41,7 +41,7 @@ def dashboard_queries(prometheus) -> list[str]:
     return [expand(target["expr"]) for panel in panels for target in panel["targets"]]
 
 
-def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):  # noqa: F811
+def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
     (tmp_path / "disk").mkdir()
     on_disk = {"embedded": {"disk": {"directories": [f"{tmp_path}/disk"], "min_free_bytes": 0}}}
     in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]},

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from database_servers import postgresql  # noqa: F401: a fixture
-from roots import database_url, make_tree, minio, ragfs, s3_root, serving  # noqa: F401: fixtures
+from roots import database_url, make_tree, ragfs, s3_root, serving  # noqa: F401 (a fixture)
 from workers import run_python
 
 TEXT = b"a needle\n"

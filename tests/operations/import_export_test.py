@@ -10,8 +10,7 @@ import subprocess
 
 import pytest
 
-from database_servers import mariadb, postgresql  # noqa: F401: fixtures
-from roots import (CONFLICT, PERMISSION, USAGE, database_url, make_tree, minio, ragfs, ragfs_json,  # noqa: F401
+from roots import (CONFLICT, PERMISSION, USAGE, database_url, make_tree, ragfs, ragfs_json,  # noqa: F401
                    read_tree, s3_root)
 from support import BUILD, run, wait_until
 

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import postgresql  # noqa: F401: a fixture
 from roots import USAGE, database_url, make_tree, ragfs, ragfs_json, serving
 from support import reserved_port, run, wait_until
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
+from s3_servers import KEY, SECRET
 from support import BUILD
 
 USAGE, PERMISSION, CONFLICT = 2, 4, 8  # exit codes

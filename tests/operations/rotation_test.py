@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import postgresql  # noqa: F401
 from reloading import ReloadableServer, make_certificate, python_module, replace_file, text_of
-from s3_test import serving
+from s3_servers import serving
 from support import BUILD, installed_tool, reserved_port, run, wait_until
 
 FIND_VALUE = """for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
@@ -68,7 +67,7 @@ def test_redis_password_and_certificates(redis, tmp_path):
 
 
 @pytest.mark.integration
-def test_postgresql_password(postgresql, tmp_path):  # noqa: F811
+def test_postgresql_password(postgresql, tmp_path):
     def execute(*statements: str) -> None:
         run([max(Path("/usr/lib/postgresql").glob("*/bin")) / "psql", "-h", "127.0.0.1", "-p", str(postgresql["port"]),
              "-U", "ragfs", "postgres", *(f"--command={statement}" for statement in statements)])

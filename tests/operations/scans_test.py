@@ -11,7 +11,7 @@ import pytest
 
 import engine_servers
 from recording_proxy import RecordingProxy
-from roots import make_tree, minio, ragfs, s3_root, serving  # noqa: F401: fixtures
+from roots import make_tree, ragfs, s3_root, serving  # noqa: F401 (a fixture)
 from support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration

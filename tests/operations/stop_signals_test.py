@@ -8,8 +8,8 @@ import threading
 
 import pytest
 
-from cold_reads_test import sent  # noqa: F401: a fixture
-from roots import USAGE, make_tree, minio, ragfs, ragfs_json, s3_root, serving  # noqa: F401: fixtures
+from cold_reads_test import sent  # noqa: F401 (a fixture)
+from roots import USAGE, make_tree, ragfs, ragfs_json, s3_root, serving  # noqa: F401 (a fixture)
 from support import BUILD, wait_until
 
 CACHE = 6  # an exit code

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import mariadb, postgresql  # noqa: F401: fixtures
 from roots import database_url, make_tree, ragfs, serving
 
 FILES = {f"d/{i}.md": f"written {i}".encode() for i in range(5)}

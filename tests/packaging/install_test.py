@@ -160,7 +160,7 @@ def check_minimal_module(installed, site):
         assert "RAGFS_WITH_GIT" in python(f"client.{method}(account='a')")
 
 
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.serial
 def test_build_without_optional_features(tmp_path):
     build, site = tmp_path / "build", tmp_path / "site"

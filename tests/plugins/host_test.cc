@@ -12,7 +12,7 @@
 #include <fstream>
 #include <thread>
 
-#include "ragfs/cache/guarded_provider.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
 #include "ragfs/providers/plugin/host_channel.h"
 #include "tests/plugins/engine_fixture.h"
 

@@ -7,7 +7,7 @@
 #include <stop_token>
 #include <thread>
 
-#include "ragfs/cache/guarded_provider.h"
+#include "ragfs/cache/tiers/guarded_provider.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/providers/plugin/host_channel.h"
 #include "ragfs/ragfs_engine_v1.h"

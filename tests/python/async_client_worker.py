@@ -183,7 +183,7 @@ async def fairness(client: AsyncClient) -> None:
 
 
 async def locks(client: AsyncClient) -> None:
-    executor = use_executor()  # with one thread, which a waiter must not occupy
+    use_executor()  # with one thread, which a waiter must not occupy
     lease = await client.pathlock_acquire_exact({}, FILE)
     conflict = await outcome(client, *call("pathlock_acquire_exact", {}, FILE))
     assert conflict[0] is (await outcome(client.sync, *call("pathlock_acquire_exact", {}, FILE)))[0]

@@ -124,7 +124,8 @@ def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, r
     assert "only OpenViking can fetch the root key from vault" in output and "cache provider redis: works" in output
     assert "FAIL  cache provider redis" in installation.doctor(6, PASSWORD="wrong")
 
-    cache = {"provider": "dynamic", "params": {"library": str(BUILD / "libragfs_openviking.so")}}
+    redis.require_password("")
+    cache = {"provider": "dynamic", "params": {"library": str(BUILD / "libfake_provider.so"), "redis": redis.url}}
     installation.configure({"cachefs": {"backend": "cache"}}, cache=cache)
     assert "cache provider dynamic: works" in installation.doctor()
     overlay = installation.folder / "ragfs.yaml"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import upstream
-from s3_test import KEY, SECRET, minio  # noqa: F401
+from s3_servers import KEY, SECRET
 from support import ROOT
 from workers import HERE, OURS, run_python
 
@@ -21,7 +21,7 @@ def exceptions_of(module: Path, folder: Path, endpoint: str) -> dict:
     return json.loads(run_python(HERE / "exceptions_worker.py", folder, json.dumps(s3), module=module))
 
 
-def test_storage_failures_match_upstream(upstream_module, minio, tmp_path):  # noqa: F811
+def test_storage_failures_match_upstream(upstream_module, minio, tmp_path):
     for folder in (tmp_path.parent, tmp_path):
         folder.chmod(0o755)  # the worker makes some calls as another user
     expected = exceptions_of(upstream_module, tmp_path / "upstream", minio)

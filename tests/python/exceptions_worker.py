@@ -27,7 +27,7 @@ def record(name: str, call, *arguments, **keywords) -> None:
     try:
         call(*arguments, **keywords)
         results[name] = "no exception"
-    except Exception as error:  # noqa: BLE001: the exception is the result
+    except Exception as error:  # the exception is the result
         results[name] = {"classes": [f"{kind.__module__}.{kind.__name__}" for kind in type(error).__mro__],
                          "attributes": sorted(vars(error)), "arguments": [type(item).__name__ for item in error.args]}
 

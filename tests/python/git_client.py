@@ -29,6 +29,6 @@ def put(client, path: str, data: bytes = b"x") -> None:
 def failure(call, **arguments) -> Exception:
     try:
         result = call(**arguments)
-    except Exception as error:  # noqa: BLE001: the caller checks the class
+    except Exception as error:  # the caller checks the class
         return error
     raise AssertionError(f"{arguments} returned {result}")

@@ -9,7 +9,7 @@ import pytest
 
 import git_checks
 from git_checks import MAIN, scenario
-from s3_test import KEY, SECRET, minio  # noqa: F401: minio is a fixture
+from s3_servers import KEY, SECRET
 
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 

@@ -25,7 +25,7 @@ def call(git, files, method, arguments):
     """Returns the result of one call, or its exception as text."""
     try:
         return getattr(open_client(git, files), method)(**arguments)
-    except Exception as error:  # noqa: BLE001
+    except Exception as error:
         return f"{name_of(error)}: {error}"
 
 
@@ -33,7 +33,7 @@ def health(toml_file, text):
     Path(toml_file).write_text(text)
     try:
         return RAGFSBindingClient(git_config_path=toml_file).health()
-    except Exception as error:  # noqa: BLE001
+    except Exception as error:
         return name_of(error)
 
 

@@ -21,7 +21,7 @@ results = []
 def record(name: str, **arguments):
     try:
         result = getattr(client, name)(**arguments)
-    except Exception as error:  # noqa: BLE001: classes are compared
+    except Exception as error:  # classes are compared
         result = [type(error).__name__, *map(repr, error.args)]
     results.append([name, sorted(map(repr, arguments.items())), json.loads(json.dumps(result, default=repr))])
     return result

@@ -115,7 +115,7 @@ def flat_memory(root: str) -> None:
             client.metrics()
             try:
                 client.read("/local/none")
-            except Exception:  # noqa: BLE001: the class does not matter
+            except Exception:  # the class does not matter
                 pass
     run_reads(500)
     run_other_calls(500)
@@ -135,7 +135,7 @@ def releases_gil(root: str) -> None:
     def write() -> None:
         try:
             client.write("/local/f", b"x")
-        except Exception as error:  # noqa: BLE001: reported below
+        except Exception as error:  # reported below
             failures.append(error)
     waiter = threading.Thread(target=write)
     waiter.start()

@@ -11,7 +11,7 @@ from pathlib import Path
 import oracle
 from recording_proxy import RecordingProxy
 from redis_server import RedisServer
-from s3_test import KEY, SECRET, minio_process
+from s3_servers import KEY, SECRET, minio_process
 from support import reserved_port, wait_until
 from workers import config_file
 

@@ -66,8 +66,8 @@ def redis(**params) -> dict:
     return {"provider": "redis", "params": {"endpoints": [SERVERS["redis"]], "command_timeout_ms": 20000, **params}}
 
 
-def library(**params) -> dict:
-    return {"provider": "dynamic", "params": {"library": SERVERS["library"], **params}}
+def library() -> dict:
+    return {"provider": "dynamic", "params": {"library": SERVERS["library"], "redis": SERVERS["redis"]}}
 
 
 def redis_cli(*arguments: str) -> str:
@@ -155,8 +155,7 @@ def queue_busy_timeout(folder):
 
 @checks("agfs.queuefs.backend cache.provider cache.params")
 def queues_in_the_cache_provider(folder):
-    in_library = library(provider="redis", operation_timeout_ms=20000, redis={"endpoints": [SERVERS["redis"]]})
-    for number, cache in enumerate((redis(), in_library)):
+    for number, cache in enumerate((redis(), library())):
         with started(folder, cache, queuefs=CACHED) as client:
             queue = f"/queue/q{number}"
             leave_message_unacknowledged(client, queue)
@@ -186,7 +185,7 @@ def lock_providers(folder):
 
 @checks("agfs.cachefs.backend cache.provider cache.params")
 def cache_providers(folder):
-    for cache in (redis(), library(embedded={"dram_bytes": "8MiB"})):
+    for cache in (redis(), library()):
         for backend in ("local", "cache"):
             with started(folder, cache, cachefs={"backend": backend}) as client:
                 assert is_cached(client) == (backend == "cache")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import upstream
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import BUILD, installed_tool, reserved_port, run, wait_until
 from workers import HERE, OURS, worker_env
 
@@ -33,7 +33,7 @@ def redis_server(settings: str, *arguments: str):
 
 
 @pytest.fixture
-def servers(tmp_path, minio):  # noqa: F811
+def servers(tmp_path, minio):
     pem = tmp_path / "tls.pem"
     run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=x",
          "-keyout", pem, "-out", pem])
@@ -51,7 +51,7 @@ def servers(tmp_path, minio):  # noqa: F811
         assert wait_until(lambda: "cluster_state:ok" in redis_cli(cluster, "CLUSTER", "INFO"))
         yield {"redis": f"redis://127.0.0.1:{main}", "tls": f"rediss://127.0.0.1:{tls}",
                "sentinel": f"redis://127.0.0.1:{sentinel}", "cluster": f"redis://127.0.0.1:{cluster}",
-               "library": str(BUILD / "libragfs_openviking.so"), "s3": minio,
+               "library": str(BUILD / "libfake_provider.so"), "s3": minio,
                "bucket": {"bucket": "tree", "region": "eu-west-1", "access_key": KEY, "secret_key": SECRET}}
 
 

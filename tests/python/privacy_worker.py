@@ -39,7 +39,7 @@ PROSE = [*REFERENCES, *"abcrety. \u4e2d\\\n{}", *["{{ov_privacy:", "}}"] * 5, "{
 def outcome(call, *arguments):
     try:
         return call(*arguments)
-    except Exception as error:  # noqa: BLE001: an exception is a result too
+    except Exception as error:  # an exception is a result too
         return f"{type(error).__name__}: {error}"
 
 

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401
-from s3_test import KEY, SECRET, minio  # noqa: F401
+from s3_servers import KEY, SECRET
 from workers import EMBEDDED, NO_CACHE, run_script
 
 
@@ -32,7 +31,7 @@ def test_silent_server(server):
 
 
 @pytest.mark.integration
-def test_silent_mariadb_with_tls(mariadb_with_tls):  # noqa: F811
+def test_silent_mariadb_with_tls(mariadb_with_tls):
     run_scenario("interrupt_every_call", mariadb_with_tls, EMBEDDED)
 
 

@@ -81,7 +81,7 @@ def work(number: int) -> None:
             random_call(rng)
         except EXPECTED_ERRORS:
             pass
-        except BaseException as error:  # noqa: BLE001: reported at the end
+        except BaseException as error:  # reported at the end
             failures.append(repr(error))
         calls[number] += 1
 
@@ -114,7 +114,7 @@ async def tasks() -> None:
 def loop() -> None:
     try:
         asyncio.run(tasks())
-    except BaseException as error:  # noqa: BLE001: reported at the end
+    except BaseException as error:  # reported at the end
         failures.append(repr(error))
 
 

@@ -11,7 +11,6 @@ namespace {
 
 struct MemoryEpochStore final : EpochStore {
   explicit MemoryEpochStore(ManualClock& time) : clock(time) {}
-  bool has_epoch_record() const override { return true; }
   Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
     clock.advance_ms(read_ms);
     if (read_error) return fail(*read_error, "the read failed");

@@ -159,7 +159,7 @@ TEST_F(RedisQueueTest, RequeuesAMessageWhoseReplyWasLost) {
 // `server` must own the queue's keys. The test backdates the delivery time instead of waiting for the timeout.
 void expect_redelivery_after_timeout(RedisConfig config, const redis_test::RedisServer& server) {
   const std::string processing = "{s}:ov:queue:q:processing";
-  RedisQueueStore store(RedisClient::create(std::move(config)).value(), "s", {.visibility_timeout_secs = 3'600});
+  RedisQueueStore store(RedisClient::create(std::move(config)).value(), "s", {.visibility_timeout_sec = 3'600});
   ASSERT_TRUE(store.create("q"));
   for (const char* data : {"work", "next"}) ASSERT_TRUE(store.push("q", {random_uuid(), data, 7'000'000'000}));
   const QueueMessage stuck = store.take("q").value().value();

@@ -4,10 +4,10 @@ import sys
 
 import pytest
 
-from support import ROOT
+from support import BUILD, ROOT
 
 sys.path.append(str(ROOT / "scripts"))
-import run_ctest  # noqa: E402
+import run_ctest
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def build(tmp_path):
         add_test(a.Fails false)
         add_test(a.Crashes sh -c "kill -SEGV $$")
         add_test(a.IsNotBuilt /nonexistent)
-        add_test(b.Skips echo SKIPPED)
+        add_test(b.Skips echo "[  SKIPPED ]")
         set_tests_properties(a.Passes a.Fails a.Crashes a.IsNotBuilt PROPERTIES LABELS quick)
         set_tests_properties(b.Skips PROPERTIES LABELS "integration;disk" SKIP_REGULAR_EXPRESSION SKIPPED)
     """)
@@ -53,3 +53,24 @@ def test_closing_line(build, monkeypatch, capfd, pattern, ci, line, code):
     monkeypatch.setattr(run_ctest, "run_script", lambda *_: None)
     assert run_ctest.main() == code
     assert capfd.readouterr().out.splitlines()[-1] == line
+
+
+@pytest.mark.parametrize("second, expected", [
+    ("assert False", ["passed", "failed"]),
+    ("pytest.skip('why')", ["passed", "skipped"]),
+    ("os._exit(0)", ["failed", "failed"]),
+    ("atexit.register(os._exit, 1)", ["failed", "failed"]),
+], ids=["failure", "skip", "no_report", "failure_at_exit"])
+def test_each_case_of_a_file_has_its_own_result(tmp_path, second, expected):
+    (tmp_path / "x_test.py").write_text(f"import atexit, os, pytest\ndef test_a(): pass\ndef test_b(): {second}\n")
+    (tmp_path / "CTestTestfile.cmake").write_text("".join(f"""
+        add_test(f.x.{case} {sys.executable} -m pytest x_test.py::test_{case})
+        set_tests_properties(f.x.{case} PROPERTIES LABELS quick)""" for case in "ab"))
+    assert list(run_ctest.run_tests(tmp_path, select(tmp_path)).values()) == expected
+
+
+def test_case_that_a_batch_did_not_run_has_failed(tmp_path):
+    real = next(test for test in select(BUILD, "^batched$") if "quick" in test["labels"])
+    missing = {**real, "name": real["name"] + "Not",
+               "command": [word + "Not" * word.startswith("--gtest_filter") for word in real["command"]]}
+    assert list(run_ctest.run_tests(tmp_path, [real, missing]).values()) == ["passed", "failed"]

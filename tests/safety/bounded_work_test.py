@@ -157,7 +157,7 @@ def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
 def test_idle_connections_do_not_use_up_file_descriptors(connect):
     with Server() as template:
         template.stop()
-        limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))  # noqa: E731
+        limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
         with subprocess.Popen([BUILD / "ragfs", "-c", template.config, "--json", "serve"], stdout=subprocess.PIPE,
                               preexec_fn=limit) as process:
             try:

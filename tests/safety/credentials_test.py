@@ -97,7 +97,7 @@ def test_password_file_must_hold_one_line(redis):
     cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"], password_file: password}}}}'
     for content, reason in ((b"s3cret #;\n", ""), (b"\xef\xbb\xbfs3cret #;\r\n", ""), (b"\n", "is empty"),
                             (b"# production\ns3cret #;\n", "one line"), (b"s3cret #;\0x", "one line")):
-        with Server(cache=cache, before=lambda home: (home / "password").write_bytes(content)) as server:  # noqa: B023
+        with Server(cache=cache, before=lambda home: (home / "password").write_bytes(content)) as server:
             if reason:
                 assert not server.url and reason in server.start_error and "s3cret" not in server.start_error, content
                 continue

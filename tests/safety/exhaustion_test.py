@@ -77,7 +77,7 @@ def test_parallel_requests_for_encrypted_files_share_the_budget(tmp_path):
                      lambda n: server.request("POST", f"/api/v1/truncate?path={path(n)}&size={7 * MIB}"),
                      lambda n: server.request("PUT", FILES + path(n), b"x", {"If-Match": "*"})):
             with growing_by_less_than(server, 56):
-                assert in_parallel(lambda number: call(number)[0]) == {200}  # noqa: B023
+                assert in_parallel(lambda number: call(number)[0]) == {200}
 
 
 @pytest.mark.parametrize("mounts", ["", ENCRYPTED], ids=["memfs", "encrypted"])

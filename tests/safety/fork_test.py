@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import mariadb, postgresql  # noqa: F401
-from s3_test import KEY, SECRET, minio  # noqa: F401
+from s3_servers import KEY, SECRET
 from support import installed_tool, reserved_port, run
 from workers import EMBEDDED, NO_CACHE, run_python
 

@@ -13,7 +13,6 @@ from hosts import Link
 from lock_peer import lease_ctx
 from nodes import Node, new_s3_tree
 from s3_deployed import endpoint, send
-from s3_test import minio  # noqa: F401 (a fixture)
 from support import wait_until
 
 EXPIRE_S = 3

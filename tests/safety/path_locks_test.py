@@ -11,9 +11,8 @@ from pathlib import Path
 import pytest
 
 import upstream
-from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
-from s3_test import KEY, SECRET, minio  # noqa: F401
+from s3_servers import KEY, SECRET
 from ragfs_server import Server
 from support import wait_for_file_events, wait_until
 from workers import EMBEDDED, NO_CACHE, OURS

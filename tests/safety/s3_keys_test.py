@@ -9,8 +9,8 @@ import pytest
 from deployed import PERMISSION_DENIED, errors, ragfs, read_files, server, succeeds, write_files
 from s3_deployed import (MEMORY_LOCKS, Request, cli, endpoint, module_calls, objects_below, put_objects, send, session,
                          use_keys)
-from s3_stores_test import allow, below, seaweedfs  # noqa: F401: seaweedfs is a fixture
-from s3_test import KMS_KEY, minio, moto, put  # noqa: F401: minio and moto are fixtures
+from s3_stores_test import allow, below, seaweedfs  # noqa: F401 (seaweedfs is a fixture)
+from s3_servers import KMS_KEY, put
 
 pytestmark = pytest.mark.integration
 

@@ -13,7 +13,6 @@ from deployed import ragfs, server, succeeds
 from hosts import Host
 from nodes import Node, new_s3_tree
 from s3_deployed import DENIED, Request, cli, endpoint, objects_below, put_objects, send, use_keys
-from s3_test import minio  # noqa: F401 (a fixture)
 from support import wait_until
 
 pytestmark = pytest.mark.integration

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from support import BUILD, wait_until
 
 VALUES = itertools.count(100)  # as long as "old", so that the size does not reveal a change
@@ -234,7 +234,7 @@ def test_sqlite_is_shared_without_a_home(tmp_path):
 
 
 @pytest.mark.integration
-def test_s3_is_shared_without_a_home(tmp_path, minio):  # noqa: F811
+def test_s3_is_shared_without_a_home(tmp_path, minio):
     file = config(tmp_path / "server.yaml", f"type: s3fs, s3: {{bucket: tree, endpoint: '{minio}'}}")
     check_remote_backend(file, {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET})
 

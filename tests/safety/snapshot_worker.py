@@ -43,7 +43,7 @@ def run_case(steps: list) -> dict:
         elif action == "restore":
             try:
                 client.git_restore(**BRANCH, source_commit=oids[arguments[0]], **dict(*arguments[1:]))
-            except Exception as error:  # noqa: BLE001
+            except Exception as error:
                 restore_errors.append(str(error))
         elif action == "lock":
             client.pathlock_acquire_exact({}, f"/local/acme/{arguments[0]}")
@@ -51,7 +51,7 @@ def run_case(steps: list) -> dict:
             try:
                 result = client.git_commit(**BRANCH, message="m", paths=arguments[0])
                 oids.append(result.pop("commit_oid"))
-            except Exception as error:  # noqa: BLE001: the class is the result
+            except Exception as error:  # the class is the result
                 result = {"error": type(error).__name__}
             commits.append({**result, "files": committed_files(work / "store/acme")})
     files = {str(file.relative_to(account)): file.read_text(errors="replace")

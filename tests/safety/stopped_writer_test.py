@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from database_servers import mariadb, pgbouncer, postgresql, psql_command  # noqa: F401
+from database_servers import pgbouncer, psql_command
 from ragfs_server import Server
 from stalling_proxy import StallingProxy
 from support import BUILD, wait_until

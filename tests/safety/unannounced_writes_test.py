@@ -4,7 +4,6 @@ import pytest
 
 from git_s3_test import proxy
 from keeping_hits_test import RECORD, command, s3_mount, serve
-from s3_test import minio  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.integration
 

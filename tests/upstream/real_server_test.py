@@ -9,7 +9,7 @@ from fake_models import FakeModels
 from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
 from openviking_environment import Environment
 from openviking_server import TIMEOUT_S, Api, Server, s3_storage
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from workers import EMBEDDED, NO_CACHE
 
 pytestmark = pytest.mark.full

@@ -15,7 +15,7 @@ from fake_models import FakeModels
 from hosts import Host
 from openviking_environment import Environment, site_packages
 from openviking_server import Api, Server, poll, s3_storage
-from s3_test import KEY, SECRET, minio, responds  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET, responds
 from support import BUILD, reserved_port, run
 
 pytestmark = pytest.mark.full

@@ -13,7 +13,7 @@ import pytest
 from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
 from openviking_environment import Environment
 from openviking_server import s3_storage
-from s3_test import KEY, SECRET, minio  # noqa: F401 (a fixture)
+from s3_servers import KEY, SECRET
 from suite_runner import HERE, run_suite
 from support import ROOT, build_lock
 

@@ -1,0 +1,116 @@
+"""Runs test cases with CTest, several in one process where that is safe, and returns the result of each case.
+
+Starting an interpreter, a sanitizer or a server takes longer than most cases. So the cases of one pytest file form a
+batch, and so do those of one GoogleTest suite with the label "batched". Every other case is a batch of its own.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+from xml.etree import ElementTree
+
+MAX_BATCH_CASES = 40  # they share one timeout
+FILTER = "--gtest_filter="
+
+
+def is_pytest(test: dict) -> bool:
+    return test.get("command", [])[1:3] == ["-m", "pytest"]
+
+
+def selector(test: dict) -> str:
+    """The argument that selects the case."""
+    return next(word for word in test["command"] if word.startswith(FILTER) or "::" in word)
+
+
+def outcomes(report: Path) -> dict[str, str]:
+    """Maps the name of each case in a JUnit report to "passed", "failed" or "skipped"."""
+    found = {}
+    for case in ElementTree.parse(report).iter("testcase") if report.exists() else []:
+        skipped = case.find("skipped")
+        # CTest also reports a program that it cannot start as skipped.
+        is_missing = case.get("status") == "notrun" and (skipped is None or "SKIP_" not in skipped.get("message"))
+        if is_missing or case.get("status") == "fail" or {"failure", "error"} & {child.tag for child in case}:
+            outcome = "failed"
+        else:
+            outcome = "passed" if skipped is None else "skipped"
+        found[case.get("name")] = outcome
+    return found
+
+
+@dataclass
+class Batch:
+    tests: list[dict]
+    report: Path
+
+    @property
+    def name(self) -> str:
+        return self.tests[0]["name"] + (f"+{len(self.tests) - 1}" if self.tests[1:] else "")
+
+    def command(self) -> list[str]:
+        first = self.tests[0]
+        if len(self.tests) == 1:
+            return first.get("command", [f"{self.name}_NOT_BUILT"])
+        program = [word for word in first["command"] if word != selector(first)]
+        cases = [selector(test).removeprefix(FILTER) for test in self.tests]
+        if is_pytest(first):
+            return [*program, f"--junitxml={self.report}", *cases]
+        return [*program, f"--gtest_output=xml:{self.report}", FILTER + ":".join(cases)]
+
+    def registration(self) -> str:
+        """The lines of CTestTestfile.cmake."""
+        properties = dict(self.tests[0]["properties"])
+        properties.pop("SKIP_REGULAR_EXPRESSION", None)  # CTest does not export the expression
+        if len(self.tests) == 1:
+            properties["SKIP_REGULAR_EXPRESSION"] = r"\[  SKIPPED \]|" "\n1 skipped"
+        properties["COST"] = len(self.tests)  # the largest start first
+
+        def quoted(*values) -> str:
+            return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)
+
+        settings = " ".join(quoted(*setting) for setting in properties.items())
+        return (f"add_test({quoted(self.name, *self.command())})\n"
+                f"set_tests_properties({quoted(self.name)} PROPERTIES {settings})\n")
+
+    def results(self, of_process: str) -> dict[str, str]:
+        if len(self.tests) == 1:
+            return {self.name: of_process}
+        by_name = outcomes(self.report)
+        results = {test["name"]: by_name.get(selector(test).split("::" if is_pytest(test) else ".", 1)[1], "failed")
+                   for test in self.tests}
+        # A sanitizer can fail the process after all of its cases have passed.
+        is_explained = of_process == "passed" or "failed" in results.values()
+        return results if is_explained else dict.fromkeys(results, "failed")
+
+
+def make_batches(tests: list[dict], folder: Path) -> list[Batch]:
+    groups = defaultdict(list)
+    for test in tests:
+        key = test["name"]
+        if (is_pytest(test) or "batched" in test["labels"]) and "full" not in test["labels"]:
+            key = re.match(r"[^.]+[.][^.]+", key)[0]  # FOLDER.FILE or PROGRAM.SUITE
+        groups[key, frozenset(test["labels"])].append(test)
+    parts = [group[start:start + MAX_BATCH_CASES] for group in groups.values()
+             for start in range(0, len(group), MAX_BATCH_CASES)]
+    return [Batch(part, folder / f"{number}.xml") for number, part in enumerate(parts)]
+
+
+def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
+    """Maps the name of each test to "passed", "failed" or "skipped". A test without a result has failed."""
+    folder = build.resolve() / "batches"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    batches = make_batches(tests, folder)
+    (folder / "CTestTestfile.cmake").write_text("".join(batch.registration() for batch in batches))
+    # One more job than cores, because many tests wait for a server.
+    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
+    subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
+                    "--output-junit", "junit.xml"], cwd=folder, stdin=subprocess.DEVNULL, check=False)
+    processes = outcomes(folder / "junit.xml")
+    results = {}
+    for batch in batches:
+        results |= batch.results(processes.get(batch.name, "failed"))
+    return results
