@@ -230,18 +230,22 @@ std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx
 
 // Searches. No cache stores their listings, so a local directory can skip the stat call for each entry.
 
+Result<std::vector<TreeEntry>> BackendFileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
+  return catch_exceptions(*backend_, path, [&] { return FileSystem::tree(ctx, path, options); });
+}
+
 Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                          const GlobOptions& options) {
   Context search = ctx;
   search.names_only = true;
-  return FileSystem::glob(search, path, pattern, options);
+  return catch_exceptions(*backend_, path, [&] { return FileSystem::glob(search, path, pattern, options); });
 }
 
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
   Context search = ctx;
   search.names_only = !traits().recursive_listing && !traits().database;  // batches are bounded by the listed sizes
-  return FileSystem::grep(search, path, options, sink);
+  return catch_exceptions(*backend_, path, [&] { return FileSystem::grep(search, path, options, sink); });
 }
 
 }  // namespace ragfs

@@ -64,6 +64,7 @@ class BackendFileSystem : public FileSystem {
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
+  Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
