@@ -135,7 +135,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
     } else if (!pool_.wake()) {
       refusal = "cannot start the thread that waits for path locks; raise the limit on threads";
     } else {
-      client_ = client;
+      if (client_.expired()) client_ = client;  // only once, because complete() reads it without the mutex
       waiters_.push_back({std::move(requests), owner_lease, timeout_ms, Deadline::in_ms(timeout_ms),
                           loop.inc_ref().ptr(), future.inc_ref().ptr()});
     }

@@ -17,6 +17,7 @@
 
 namespace ragfs {
 
+class Backend;
 class CacheProvider;
 
 // The bucket of an s3fs mount (docs/guides/s3.md). Names and defaults match upstream RAGFS.
@@ -89,7 +90,7 @@ struct QueueSection {
 
 struct MountConfig {
   std::string path;                      // absolute mount point
-  std::string type;                      // localfs, memfs, s3fs, sqlfs, kvfs, queuefs, serverinfofs
+  std::string type;                      // localfs, memfs, s3fs, sqlfs, kvfs, queuefs, serverinfofs, custom
   std::string local_dir;                 // localfs: an existing directory
   std::string durability;                // sync, atomic, none; "" = sync if is_persistent()
   uint64_t capacity_bytes = 4ULL << 30;  // memfs
@@ -100,13 +101,14 @@ struct MountConfig {
   bool cache = true;                     // cache this mount
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
   int64_t revalidate_ms = 60'000;        // revalidate entries of this age, for changes made outside RAGFS
-  bool cached_walks = true;              // tree and glob use cached listings
   std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
   // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
   bool watch = true;
+  // Not in the file: the storage of a mount with the type "custom" (backend.h).
+  std::shared_ptr<Backend> custom_backend;
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
@@ -125,7 +127,6 @@ struct PrefetchSection {
   int64_t queue_limit = 256;
   int64_t max_objects = 64;
   int64_t cooldown_ms = 2000;
-  int64_t busy_reads_per_second = 20'000;
   uint64_t bytes_per_second = 32ULL << 20;
 };
 
@@ -135,12 +136,7 @@ struct DiskSection {
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
   uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
-  std::string admission = "all";  // all (evicted objects), second_touch (those that were used twice), on_put
-  int64_t promote_hits = 2;
-  uint64_t queue_bytes = 64ULL << 20;  // per directory
-  int64_t flush_ms = 2000;
   int64_t hang_timeout_ms = 5000;
-  int64_t read_threads = 8;  // per directory
   bool direct_io = true;
 };
 
@@ -148,8 +144,6 @@ struct DiskSection {
 struct EmbeddedSection {
   uint64_t dram_bytes = 0;  // 0 = see effective_dram_bytes()
   int64_t max_objects = 0;  // 0 = limited only by memory
-  uint64_t max_object_bytes = 16ULL << 20;
-  int64_t shards = 0;  // a power of two; 0 = chosen from memory size and CPU count
   int64_t account_share_percent = 80;
   DiskSection disk;
 
@@ -261,12 +255,10 @@ struct CacheConfig {
   std::optional<int64_t> operation_timeout_ms;  // per provider call; unset = 50, or 20 for redis
   int64_t sdk_concurrency = 16;                 // concurrent calls into the provider's SDK
   std::string name_space = "openviking";
-  std::string state_dir;             // "" = $XDG_STATE_HOME/ragfs/<namespace>
-  bool shared = false;               // revalidate every hit, because other programs write the same files
-  std::string inherited = "verify";  // entries of earlier epochs, as after a crash: verify (revalidate once), discard
+  std::string state_dir;  // "" = $XDG_STATE_HOME/ragfs/<namespace>
+  bool shared = false;    // revalidate every hit, because other programs write the same files
   uint64_t max_file_size_bytes = 1ULL << 20;
   uint64_t max_listing_bytes = 8ULL << 20;
-  std::string write_admission = "all";  // written files that are cached: all, read_before
   std::vector<std::string> cacheable_prefixes;
   std::vector<std::string> bypass_prefixes;
   std::vector<std::string> bypass_globs;
@@ -281,8 +273,7 @@ struct CacheConfig {
   int64_t scan_requests_per_minute = 60;  // S3 listings that revalidate entries in the background; 0 = off
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
-  std::string verify_dram = "sample";  // checksum test of memory hits: off, sample, always
-  int64_t verify_sample = 0;           // compare one in this many hits with the backend; 0 = off
+  int64_t verify_sample = 0;  // compare one in this many hits with the backend; 0 = off
   CoordinationSection coordination;
   EmbeddedSection embedded;
   RedisSection redis;
@@ -342,7 +333,6 @@ struct ServerConfig {
   uint64_t max_request_body_bytes = 64ULL << 20;
   uint64_t max_buffered_bytes = 256ULL << 20;
   uint64_t max_spooled_bytes = 16ULL << 30;
-  uint64_t max_header_bytes = 16ULL << 10;
   int64_t header_timeout_ms = 10'000;
   int64_t idle_timeout_ms = 75'000;
   int64_t stall_timeout_ms = 30'000;
@@ -375,12 +365,11 @@ struct Config {
   ServerConfig server;
   PythonConfig python;
 
-  // These fields are not configuration keys. The parser fills in the first four.
+  // These fields are not configuration keys. The parser fills in the first three.
   std::string source;                        // the file name; "" = built by a program
   std::map<std::string, FieldPlace> places;  // by field path, "storage.agfs.mounts[0].path"
   std::vector<std::string> warnings;
-  std::vector<std::string> command_warnings;  // those of `warnings` that do not apply to the Python module
-  bool mounts_come_later = false;             // the program mounts at run time, so `mounts` may be empty
+  bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;

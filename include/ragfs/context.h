@@ -85,6 +85,8 @@ struct Context {
   const LockExpiry* lock_expiry = nullptr;
   IntentLock* intent_lock = nullptr;
 
+  // Set by the library for Backend::read_dir(): only the name and kind of each entry are used.
+  bool names_only = false;
   // The caller has no use for a larger listing, so read_dir() may stop early and fail with too_large.
   uint32_t max_listing_entries = std::numeric_limits<uint32_t>::max();
   // Likewise for a read of a whole file. Only S3 stops early; the other backends return the file.

@@ -265,8 +265,8 @@ struct GrepOptions {
   UnreadableSink on_unreadable;
   // If unset, Ragfs::fs() uses the default filter, and a backend follows upstream; see `ripgrep_semantics`.
   std::optional<GrepFilter> filter = {};
-  // Set by the library: the decryption of the files, and the user's global ignore file for the Python module. Not owned.
-  // A wrapper passes them on; other callers leave them null.
+  // Set by the library: the decryption of the files, and the user's global ignore file for the Python module. Not
+  // owned. A wrapper passes them on; other callers leave them null.
   const GrepDecoder* decoder = nullptr;
   const IgnoreRules* global_ignore = nullptr;
 };
@@ -297,6 +297,7 @@ struct FileSystemTraits {
   std::string identity;
   // Files are control endpoints (queuefs, serverinfofs): reads have side effects, or contents change without a write.
   bool control = false;
+  bool destructive_reads = false;       // a read may consume data (queuefs), so grep() searches nothing
   bool listings_prove_absence = false;  // a name that is not in a listing does not exist
   bool directory_times = false;         // a directory's size or times change with its entries
   bool symlinks = false;                // a path may contain symlinks
@@ -305,6 +306,9 @@ struct FileSystemTraits {
   bool ripgrep_semantics = false;       // grep() without a filter skips hidden, ignored and binary files
   // Requests are slow round trips, but one request can list many directories; see read_dirs_below().
   bool recursive_listing = false;
+  // As in S3: mutations take several requests, so they need Context::intent_lock. Directories have no attributes.
+  bool object_store = false;
+  bool database = false;                   // each call runs a statement, and a batch of reads needs only one
   bool listings_include_versions = false;  // listings set FileInfo::version_hash
   bool reads_whole = false;                // a range read costs as much as reading the whole file
   bool streams_writes = false;             // write_from() does not hold the whole file in memory
@@ -403,8 +407,8 @@ class FileSystem {
   virtual std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
   // Prefetches listings for a tree walk: returns as many complete directories at or below `path` as `max_requests`
-  // storage requests yield. The backend chooses them, and bounds their total size. Returns none unless traits().recursive_listing is set.
-  // Errors: as read_dir().
+  // storage requests yield. The backend chooses them, and bounds their total size. Returns none unless
+  // traits().recursive_listing is set. Errors: as read_dir().
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                        size_t max_requests);
   // Batch form of exists(), built on stat_many().

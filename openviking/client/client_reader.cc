@@ -253,6 +253,10 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
     // A path that is invalid or outside all mounts contains no file, so it excludes nothing.
     options.exclude_path = is_valid ? std::string(excluded.path.text()) : std::string();
   }
+  if (location.mount.file_system->traits().ripgrep_semantics) {
+    if (!global_ignore_) return list_error(global_ignore_.error(), location);
+    if (!global_ignore_->empty()) options.global_ignore = &*global_ignore_;
+  }
   std::vector<GrepMatch> matches;
   uint64_t bytes = 0;
   auto result = table_.grep(ctx, location.path, options, [&](GrepMatch&& match) {

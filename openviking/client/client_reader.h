@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "openviking/client/global_ignore.h"
 #include "openviking/client/path_resolver.h"
 #include "ragfs/fs/agent_context.h"
 #include "ragfs/runtime/instance.h"
@@ -76,6 +77,7 @@ class ClientReader {
   const Instance& instance_;
   MountTable& table_;
   const PathResolver resolver_;
+  const Result<IgnoreRules> global_ignore_ = read_global_ignore();
 };
 
 }  // namespace ragfs::openviking

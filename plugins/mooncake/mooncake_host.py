@@ -29,7 +29,8 @@ from collections.abc import Callable
 sys.dont_write_bytecode = True  # the installation directory must not change
 sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
 from mooncake_adapter import (  # noqa: E402
-    INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE, InvalidOptions, Items, Store, Unreachable,
+    INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE,
+    InvalidOptions, Items, Store, Unreachable,
 )
 
 WIRE_VERSION = 1

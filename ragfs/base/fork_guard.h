@@ -31,8 +31,9 @@ class DeferFork {
 };
 
 // Calls `in_child` in every descendant before fork() returns there, and `before_fork` in the process that forks. No
-// other thread is inside a DeferFork meanwhile. The callbacks must not throw, start threads, or create or destroy a
-// ForkGuard. Declare a guard after the members that its callbacks use.
+// other thread is inside a DeferFork meanwhile. The callbacks must not throw, start threads, or destroy a ForkGuard.
+// If `in_child` creates a guard, that guard's `in_child` runs in the same child.
+// Declare a guard after the members that its callbacks use.
 class ForkGuard {
  public:
   ForkGuard() = default;

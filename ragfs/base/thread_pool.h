@@ -5,7 +5,7 @@
 // SDK, needs a pool of its own.
 //
 // In a child of fork(), the pool has no threads and no pending calls. It can be used, stopped and destroyed there, but
-// the owner is responsible for its own state. A ForkGuard's callback must not create or destroy a pool.
+// the owner is responsible for its own state. A ForkGuard's callback must not wake or destroy a pool.
 // Thread safety: all methods may be called from any thread. No lock is held while the function runs.
 #pragma once
 

@@ -4,10 +4,13 @@
 #include "ragfs/config/fields.h"
 
 #include "ragfs/config.h"
-#include "ragfs/config/limits.h"
 
 namespace ragfs {
 namespace {
+
+constexpr int64_t kMaxCacheTtlSeconds = 315'360'000;  // ten years
+constexpr int64_t kMaxProviderTimeoutMs = 60'000;
+constexpr double kMaxLockSecs = 1e9;  // about 30 years; much longer times would overflow the nanosecond clock
 
 const Section& mount_fields() {
   static const Section spec{
@@ -45,15 +48,14 @@ const Section& mount_fields() {
               .help("Revalidate cached objects of this age against the backend. This is how long a change made outside "
                     "RAGFS may stay unnoticed. In a local directory, inotify normally reports it at once.")
               .range(1, kDayMs, "ms"),
-          field("cached_walks", &MountConfig::cached_walks)
-              .help("Run `tree` and `glob` on cached listings instead of in the backend. The results are the same."),
           field("cached_grep", &MountConfig::cached_grep)
               .help(
-                  "Run `grep` on cached listings and read its files through the cache. If false, the backend searches "
+                  "Run `grep` on cached listings and read its files through the cache. If false, it reads the backend "
                   "and nothing is added to the cache; localfs still uses files that are cached in memory. The results "
                   "are the same. Default: true for s3fs, and for sqlfs except in a single command or with `shared`."),
       },
-      {{"backups", "replicating a mount to other backends (multi-write) is not supported yet"}}};
+      {{"backups", "replicating a mount to other backends (multi-write) is not supported yet"},
+       removed_key("cached_walks")}};
   return spec;
 }
 
@@ -96,11 +98,8 @@ const Section& prefetch_fields() {
           field("bytes_per_second", &PrefetchSection::bytes_per_second)
               .help("Maximum number of bytes prefetched per second.")
               .range(4096, kTiB),
-          field("busy_reads_per_second", &PrefetchSection::busy_reads_per_second)
-              .help("Pause prefetching while foreground reads exceed this rate; 0: never pause.")
-              .range(0, 1'000'000'000),
       },
-      {}};
+      {removed_key("busy_reads_per_second")}};
   return spec;
 }
 
@@ -122,30 +121,14 @@ const Section& disk_fields() {
           field("min_free_bytes", &DiskSection::min_free_bytes)
               .help("Free space to leave on the file system.")
               .range(0, 256 * kTiB),
-          field("admission", &DiskSection::admission)
-              .help(
-                  "Which objects are written to disk. `all`: all evicted objects. `second_touch`: evicted objects that "
-                  "were used twice, for fewer writes and fewer hits. `on_put`: every object, as soon as it is cached.")
-              .one_of({"all", "second_touch", "on_put"}),
-          field("promote_hits", &DiskSection::promote_hits)
-              .help("Number of disk hits after which an object is promoted to memory; 0: never.")
-              .range(0, 255),
-          field("queue_bytes", &DiskSection::queue_bytes)
-              .help("Size of the write queue of each directory. Objects that do not fit are dropped and counted.")
-              .range(1 << 20, kTiB / 1024),
-          field("flush_ms", &DiskSection::flush_ms)
-              .help("Maximum time that an object waits for its bucket to fill.")
-              .range(1, 600'000, "ms"),
           field("hang_timeout_ms", &DiskSection::hang_timeout_ms)
               .help("A disk operation that takes longer suspends the directory until the operation returns.")
               .range(10, 600'000, "ms"),
-          field("read_threads", &DiskSection::read_threads)
-              .help("Maximum number of concurrent reads per directory.")
-              .range(1, 256),
           field("direct_io", &DiskSection::direct_io)
               .help("Bypass the page cache if the file system supports direct I/O."),
       },
-      {}};
+      {removed_key("admission"), removed_key("promote_hits"), removed_key("queue_bytes"), removed_key("flush_ms"),
+       removed_key("read_threads")}};
   return spec;
 }
 
@@ -160,20 +143,13 @@ const Section& embedded_fields() {
           field("max_objects", &EmbeddedSection::max_objects)
               .help("Maximum number of objects; 0: limited only by memory.")
               .range(0, 1e12),
-          field("max_object_bytes", &EmbeddedSection::max_object_bytes)
-              .help("Maximum object size; capped at one eighth of dram_bytes.")
-              .range(1024, 1 << 30),
-          field("shards", &EmbeddedSection::shards)
-              .help("Number of independently locked shards, a power of two; 0: chosen from the memory size and CPU "
-                    "count.")
-              .range(0, 256),
           field("account_share_percent", &EmbeddedSection::account_share_percent)
               .help("Share of memory that one account (the first directory below its mount) may use when memory is "
                     "full. Above it, the account's new objects evict its own. 100: no limit.")
               .range(1, 100),
           section("disk", &EmbeddedSection::disk, disk_fields()),
       },
-      {}};
+      {removed_key("max_object_bytes"), removed_key("shards")}};
   return spec;
 }
 
@@ -219,7 +195,7 @@ std::vector<Field> redis_main_fields() {
                 "over all slots."),
       field("pool_size", &RedisSection::pool_size)
           .help("Maximum number of connections per server. Connections are opened on demand and shared.")
-          .range(1, kMaxRedisPoolSize),
+          .range(1, 1024),
       field("connect_timeout_ms", &RedisSection::connect_timeout_ms)
           .help("Time limit for opening a connection, including name resolution, TLS and authentication. A call "
                 "never waits beyond its own deadline.")
@@ -299,8 +275,8 @@ const Section& coordination_fields() {
 std::vector<Field> cache_limit_fields() {
   return {
       field("max_file_size_bytes", &CacheConfig::max_file_size_bytes)
-          .help("Larger files are not cached.")
-          .range(1, kMaxCachedFileBytes),
+          .help("Larger files are not cached. A cache in memory also rejects files above an eighth of its size.")
+          .range(1, 1 << 30),
       field("max_listing_bytes", &CacheConfig::max_listing_bytes)
           .help("Larger directory listings are not cached. An encoded entry takes about 64 bytes.")
           .range(1, 1ULL << 30),
@@ -311,10 +287,6 @@ std::vector<Field> cache_limit_fields() {
       field("default_ttl_seconds", &CacheConfig::default_ttl_seconds)
           .help("Time to live of cached objects; 0: no expiry.")
           .range(0, kMaxCacheTtlSeconds, "s"),
-      field("verify_dram", &CacheConfig::verify_dram)
-          .help("Verify the checksum of memory hits: never, for 1 in 1024, or always. Data from a disk or the network "
-                "is always verified.")
-          .one_of({"off", "sample", "always"}),
       field("verify_sample", &CacheConfig::verify_sample)
           .help("Compare one in this many file hits with the backend. A mismatch is counted, and the backend's data is "
                 "served. 0: disabled. Does not apply with `shared`.")
@@ -324,11 +296,6 @@ std::vector<Field> cache_limit_fields() {
 
 std::vector<Field> cache_policy_fields() {
   return {
-      field("write_admission", &CacheConfig::write_admission)
-          .help("Which files are cached when they are written. `all`: every file. `read_before`: only files that this "
-                "process has read, so that a bulk import does not fill the cache. Files in preferred_names are always "
-                "cached.")
-          .one_of({"all", "read_before"}),
       field("cacheable_prefixes", &CacheConfig::cacheable_prefixes)
           .help("Cache only these subtrees; empty: everything that no other key excludes.")
           .are_tree_paths(),
@@ -388,10 +355,6 @@ const Section& cache_fields() {
         field("shared", &CacheConfig::shared)
             .help("Compare the version of every hit with the backend. Set this if programs other than RAGFS write the "
                   "files, and `revalidate_ms` is not enough."),
-        field("inherited", &CacheConfig::inherited)
-            .help("How to treat objects from before a start or an epoch change. `verify`: compare each file's version "
-                  "with the backend once. `discard`: read the file again.")
-            .one_of({"verify", "discard"}),
     };
     for (Field& f : cache_limit_fields()) s.fields.push_back(std::move(f));
     for (Field& f : cache_policy_fields()) s.fields.push_back(std::move(f));
@@ -401,6 +364,7 @@ const Section& cache_fields() {
     s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
     s.fields.push_back(section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()));
     s.fields.push_back(section("dynamic", &CacheConfig::dynamic, dynamic_fields()));
+    s.rejected_keys = {removed_key("inherited"), removed_key("verify_dram"), removed_key("write_admission")};
     return s;
   }();
   return spec;
@@ -432,11 +396,11 @@ const Section& pathlock_fields() {
               .one_of({"memory", "filesystem", "cache"}),
           field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
               .help("How long an operation waits for a lock; 0: fail immediately.")
-              .range(0, 86'400, "s"),
+              .range(0, kMaxLockSecs, "s"),
           field("lock_expire_secs", &PathLockConfig::lock_expire_secs)
               .help("Other processes may take a lock that was not renewed for this long. All processes must use the "
                     "same value.")
-              .range(1, 86'400, "s"),
+              .range(1, kMaxLockSecs, "s"),
           field("service_name", &PathLockConfig::service_name)
               .help("Provider cache: the service name in the Redis keys; empty: cache.namespace."),
       },

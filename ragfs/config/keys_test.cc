@@ -150,7 +150,7 @@ const std::vector<Row>& rows() {
       {yuanrong + "connect_timeout_ms", "1000", "1000", "10", "an integer from 500 to 60000", ""},
       {yuanrong + "request_timeout_ms", "10", "10", "0", "an integer from 1 to 60000", ""},
       {lock + "provider", "filesystem", "filesystem", "etcd", "one of memory, filesystem, cache is expected", ""},
-      {lock + "lock_expire_secs", "5", "5", "0", "0 is not allowed; a number from 1 to 86400", ""},
+      {lock + "lock_expire_secs", "5", "5", "0", "0 is not allowed; a number from 1 to 1000000000", ""},
       {lock + "service_name", "prod", "\"prod\"", "[a]", "a list is not allowed", ""},
       {lock + "lock_timeout_secs", "2", "2", ".inf", ".inf is not allowed", ""},
       {"log.level", "debug", "debug", "loud", "one of debug, info, warn, error, off", ""},

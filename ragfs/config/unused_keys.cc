@@ -117,11 +117,11 @@ class UnusedKeyRules {
               kNoPrefetch);
     unused_if(cache.prefetch.enabled == false && !cache.warm_on_start,
               {"prefetch.concurrency", "prefetch.queue_limit", "prefetch.max_objects", "prefetch.cooldown_ms",
-               "prefetch.bytes_per_second", "prefetch.busy_reads_per_second"},
+               "prefetch.bytes_per_second"},
               kNoPrefetch, RuleKind::disabled);
     unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";
-    unused_if(cache.shared, {"verify_sample", "inherited", "negative", "warm_on_start"}, kShared);
+    unused_if(cache.shared, {"verify_sample", "negative", "warm_on_start"}, kShared);
     unused_if(cache.shared && cache.prefetch.enabled.value_or(true), {"prefetch"}, kShared);
     const bool scans = cache.scan_requests_per_minute != 0;
     const bool may_have_s3 =
@@ -176,7 +176,7 @@ class UnusedKeyRules {
   }
 
   void add_mount_rules(const MountConfig& mount) {
-    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "cached_walks", "cached_grep"};
+    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "cached_grep"};
     const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
     const std::string never_cached = fmt::format("on {}, which is never cached; use another type", mount.type);
     unused_if(control, cache_keys, never_cached);
@@ -218,8 +218,7 @@ bool is_in_section(std::string_view path, std::string_view section) {
   return path.starts_with(section) && (path.size() == section.size() || path[section.size()] == '.');
 }
 
-}  // namespace
-
+// Returns the paths of the keys whose values differ from the defaults.
 std::vector<std::string> changed_keys(const Config& config) {
   Config defaults;
   defaults.mounts.resize(config.mounts.size());
@@ -233,6 +232,8 @@ std::vector<std::string> changed_keys(const Config& config) {
   });
   return changed;
 }
+
+}  // namespace
 
 std::vector<UnusedKey> find_unused_keys(const Config& config) {
   std::vector<std::string> changed = changed_keys(config);

@@ -28,7 +28,4 @@ Result<void> reject_unused_keys(const Config& config);
 // config_as_yaml() omits them, so that its output can be loaded again.
 std::vector<std::string> inapplicable_keys(const Config& config);
 
-// Returns the paths of the keys whose values differ from the defaults.
-std::vector<std::string> changed_keys(const Config& config);
-
 }  // namespace ragfs

@@ -70,7 +70,6 @@ enum class Rule : uint8_t {
   kConfirmationStamp,
   kRacyTimestamp,
   kInheritedListings,
-  kInheritedDiscard,
   kSharedVerifies,
   kExpiryNotRearmed,
   kFilledAtBeforeBackend,

@@ -160,7 +160,6 @@ void HttpServer::Impl::accept() {
 }
 
 void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
-  services.counters.connections_total.fetch_add(1);
   const auto entry = std::make_shared<ConnectionTable::Entry>();
   // The table needs `close` now, but the Connection is created later, on its loop. Both lambdas share this pointer.
   const auto weak_connection = std::make_shared<std::weak_ptr<Connection>>();  // used on the loop's thread only

@@ -95,7 +95,6 @@ def test_runbook_has_every_health_result():
     states = re.findall(r'case State::\w+: return "(\w+)"', source.text("ragfs/cache/provider.cc"))
     reasons.update(f"the disk is {state}" for state in states if state != "serving")
     problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"',
-                         
                           source.text("ragfs/server/routes/status.cc"))
     reasons.update(problem.replace("{}", "N") for problem in problems)
     assert len(reasons) >= 18, f"the detector found only {reasons}"

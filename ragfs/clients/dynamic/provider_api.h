@@ -105,7 +105,7 @@ struct ProviderApi {
   int32_t (*linsert)(void*, Slice key, uint32_t after, Slice pivot, Slice value, int64_t* length, Buffer* error);
   int32_t (*lmove)(void*, Slice source, Slice target, uint32_t from_right, uint32_t to_right, OptionalBuffer* out,
                    Buffer* error);
-  // Runs the Lua script `source`. The library in openviking/provider ignores `id`.
+  // Runs the Lua script `source`. The library may cache it under `id`.
   int32_t (*execute_script)(void*, Slice id, Slice source, const Slice* keys, size_t key_count, const Slice* arguments,
                             size_t argument_count, ScriptValue* out, Buffer* error);
   // Slots for functions of later OpenViking versions. nullptr means that a function is not supported.

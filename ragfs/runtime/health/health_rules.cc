@@ -125,6 +125,7 @@ std::string storage_hint(Storage storage, ErrorCode code) {
       if (is_denied) return "check the S3 credentials, and their permissions on the bucket";
       if (code == ErrorCode::config) return "check s3.bucket, s3.region, s3.endpoint and s3.ca_file";
       return "check that the S3 store is running and that s3.endpoint is reachable from this machine";
+    case Storage::custom: return "check the storage of the program's custom backend";
     case Storage::redis: return provider_hint("redis");
   }
   return "";

@@ -126,7 +126,6 @@ void Connection::check(int64_t now_ns) {
   if (entry_->evicted && now_ns - phase_start_ns_ > Loop::kSweepMs * 1'000'000) return evict();
   if (now_ns < deadline_ns_) return;
   HttpCounters& counters = services_.counters;
-  if (phase_ == Phase::idle) add(counters.idle_timeouts);
   if (phase_ == Phase::header || phase_ == Phase::handshake) add(counters.header_timeouts);
   if (phase_ == Phase::body || phase_ == Phase::sending) add(counters.stalled);
   close();
@@ -272,7 +271,6 @@ Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
     in_.resize(kReadBytes);
     in_.shrink_to_fit();
   }
-  add(services_.counters.body_bytes_in, received_bytes_);
   co_return true;
 }
 
@@ -320,12 +318,10 @@ Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
 }
 
 Connection::Awaitable<bool> Connection::serve_one() {
-  const ServerConfig& config = services_.config;
   services_.connections.set_body_bytes(*entry_, 0);
   received_bytes_ = 0;
   sent_bytes_ = 0;
-  parser_ =
-      std::make_unique<RequestParser>(RequestLimits{.header_bytes = static_cast<uint32_t>(config.max_header_bytes)});
+  parser_ = std::make_unique<RequestParser>(RequestLimits{});
   const bool got_header = co_await read_header();
   if (!got_header) co_return false;
   add(services_.counters.requests_total);
@@ -385,7 +381,6 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
   services_.counters.record_response(response.status, duration_ns);
   const Access access = admission.route == nullptr ? Access::open : admission.route->access;
   if (access == Access::read || access == Access::write) services_.file_latency.add(duration_ns);
-  add(services_.counters.body_bytes_out, sent_bytes_);
   if (!log_.enabled()) return;
   AccessEntry entry;
   entry.remote = transport_.remote();

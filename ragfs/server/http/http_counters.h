@@ -12,7 +12,6 @@ namespace ragfs::server {
 
 struct HttpCounters {
   using Counter = std::atomic<uint64_t>;
-  Counter connections_total{0};
   Counter connections_rejected{0};  // at max_connections
   Counter connections_evicted{0};   // closed to free a connection slot or body buffer memory for another client
   Counter requests_total{0};
@@ -23,13 +22,10 @@ struct HttpCounters {
   Counter forbidden{0};               // missing scope, read-only server or cross-origin browser request
   Counter overloaded{0};              // 503 for a full queue or full buffers
   Counter header_timeouts{0};
-  Counter idle_timeouts{0};
   Counter stalled{0};               // connections closed because a transfer was too slow
   Counter incomplete_responses{0};  // responses that were not sent completely
-  Counter body_bytes_in{0};
-  Counter body_bytes_out{0};
-  Counter buffered_bytes{0};  // gauge: request bodies and large responses in memory
-  Counter log_lines_lost{0};  // lines that the access log dropped
+  Counter buffered_bytes{0};        // gauge: request bodies and large responses in memory
+  Counter log_lines_lost{0};        // lines that the access log dropped
 
   // Bucket i has the exclusive upper bound 2^(i + 5) microseconds (32 us to 16.8 s). The last bucket has no upper
   // bound. The counts are not cumulative.

@@ -15,7 +15,6 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
   for (size_t i = 2; i < counters.by_class.size(); ++i) {  // the index is status / 100: 2xx to 5xx
     page.add("ragfs_http_responses_total", value_of(counters.by_class[i]), {{"class", fmt::format("{}xx", i)}});
   }
-  page.add("ragfs_http_connections_total", value_of(counters.connections_total));
   page.add("ragfs_http_connections_rejected_total", value_of(counters.connections_rejected));
   page.add("ragfs_http_connections_evicted_total", value_of(counters.connections_evicted));
   page.add("ragfs_http_fast_path_total", value_of(counters.fast_path_hits));
@@ -24,11 +23,8 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
   page.add("ragfs_http_forbidden_total", value_of(counters.forbidden));
   page.add("ragfs_http_overloaded_total", value_of(counters.overloaded));
   page.add("ragfs_http_header_timeouts_total", value_of(counters.header_timeouts));
-  page.add("ragfs_http_idle_timeouts_total", value_of(counters.idle_timeouts));
   page.add("ragfs_http_stalled_total", value_of(counters.stalled));
   page.add("ragfs_http_incomplete_responses_total", value_of(counters.incomplete_responses));
-  page.add("ragfs_http_received_bytes_total", value_of(counters.body_bytes_in));
-  page.add("ragfs_http_sent_bytes_total", value_of(counters.body_bytes_out));
   page.add("ragfs_http_buffered_bytes", value_of(counters.buffered_bytes));
   page.add("ragfs_http_access_log_lost_total", value_of(counters.log_lines_lost));
   // Prometheus buckets are cumulative. The last bucket has no upper bound, so it contributes only to the total `count`.

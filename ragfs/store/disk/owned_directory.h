@@ -4,8 +4,8 @@
 // previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
 // There are two random IDs (OwnerRecord). `store` ties buckets and tombstones to this directory. `incarnation` changes
-// whenever tombstones may have been lost, as after an unclean shutdown. Deleted objects could then reappear, so
-// OpenViking's provider library ignores the objects of another incarnation.
+// whenever tombstones may have been lost, as after an unclean shutdown. Only version 0.2.0 reads it, and relies on it
+// after a downgrade.
 //
 // Thread-safety: one thread at a time.
 #pragma once

@@ -16,7 +16,6 @@ struct EvictedObject {
   std::string_view value;
   int64_t expires_at_ns = 0;  // monotonic time on the tier's clock; 0 = never
   bool preferred = false;     // was put with the request to evict it later than others
-  bool touched = false;       // was hit while in memory, or was inserted again soon after an eviction
 };
 
 class EvictionSink {

@@ -394,8 +394,7 @@ EvictedObject MemoryTier::describe(const Entry& entry) const noexcept {
           .hash = entry.hash(),
           .value = entry.value_view(),
           .expires_at_ns = expires_ms == 0 ? 0 : start_ns_ + expires_ms * 1'000'000,
-          .preferred = entry.has(Entry::kPreferred),
-          .touched = entry.has(Entry::kReused) || entry.frequency() > 0};
+          .preferred = entry.has(Entry::kPreferred)};
 }
 
 void MemoryTier::visit(const std::function<bool(const EvictedObject&)>& visit) {

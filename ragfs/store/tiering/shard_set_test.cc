@@ -128,7 +128,6 @@ TEST_F(DiskReplacement, AttachAfterAFenceBringsNothingBack) {
 TEST_F(DiskReplacement, AttachOfACleanDiskThatWasAbsentBringsNothingBack) {
   start();
   put_on_disk({"replaced", "erased"}, "old");
-  const std::string incarnation = tier_->incarnation();
   stop();
   std::filesystem::rename(directory_, directory_ + "_away");
   start();
@@ -136,7 +135,6 @@ TEST_F(DiskReplacement, AttachOfACleanDiskThatWasAbsentBringsNothingBack) {
   EXPECT_EQ(state(), State::absent);
   std::filesystem::rename(directory_ + "_away", directory_);
   expect_attach_brings_nothing_back();
-  EXPECT_NE(tier_->incarnation(), incarnation);
 }
 
 TEST_F(DiskReplacement, CrashBeforeTheOldBucketsAreDeletedBringsNothingBack) {
