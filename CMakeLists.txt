@@ -112,9 +112,10 @@ target_link_libraries(ragfs PRIVATE ragfs_cli)
 add_executable(ragfs-engine-host plugins/host/main.cc)
 target_link_libraries(ragfs-engine-host PRIVATE ragfs_plugin_host)
 
+ragfs_library(test_hooks tests/support/hooks PROFILE hot DEPS ragfs_base)
 ragfs_library(scripted_provider tests/support/scripted DEPS ragfs_cache)
 ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache ragfs_backends_local ragfs_backends_mem
-              ragfs_backends_sql ragfs_providers_embedded ragfs_scripted_provider)
+              ragfs_backends_sql ragfs_providers_embedded ragfs_scripted_provider ragfs_test_hooks)
 add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
 target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)
 ragfs_use_profile(ragfs-stress cold)

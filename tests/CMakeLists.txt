@@ -14,7 +14,7 @@ ragfs_define_profile(test RELEASE -O0 DEBUG -O0 HEADERS <gtest/gtest.h> <random>
 
 ragfs_library(rule_catalog tests/support/rules DEPS ragfs_base)
 add_library(ragfs_test_main STATIC support/main.cc)
-target_link_libraries(ragfs_test_main PUBLIC PkgConfig::GMOCK ragfs_base ragfs_rule_catalog)
+target_link_libraries(ragfs_test_main PUBLIC PkgConfig::GMOCK ragfs_base ragfs_rule_catalog ragfs_test_hooks)
 ragfs_use_profile(ragfs_test_main test)
 
 # ragfs_test(NAME FOLDERS ... [SOURCES ...] [DEPS ...] [RUNS ...])

@@ -11,10 +11,10 @@
 #include <vector>
 
 #include "openviking/client/client_metrics.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::openviking {
 namespace {

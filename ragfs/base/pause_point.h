@@ -1,60 +1,24 @@
 // Pause points: named places in the code where a test can stop a thread, to reproduce a race deterministically.
 //
-// Product code contains `RAGFS_PAUSE_POINT("fill.before_put");`. A test arms the name with PausePoints::arm() and waits
-// for a thread to arrive, or installs a handler. Crash tests use handlers that kill the process. The macro is empty
-// without RAGFS_TEST_HOOKS, and costs one relaxed load while no point is armed.
-// Thread safety: all functions may be called from any thread.
+// Product code contains `RAGFS_PAUSE_POINT("fill.before_put");`, and tests/support/hooks/pause_points.h arms the name.
+// The macro is empty without RAGFS_TEST_HOOKS, and costs one relaxed load while no point is armed.
+// Thread safety: may be used from any thread.
 #pragma once
 
-#include <functional>
-#include <memory>
-#include <string>
+#include <atomic>
 #include <string_view>
-
-#include "ragfs/context.h"
 
 namespace ragfs {
 
-class PausePoints {
- public:
-  // Controls the threads that are paused at one point. The destructor releases them.
-  class Armed {
-   public:
-    ~Armed();
-    Armed(const Armed&) = delete;
-    Armed& operator=(const Armed&) = delete;
-    // Waits until a thread has paused at the point. Returns false on timeout.
-    bool wait_for_arrival(Deadline deadline = Deadline::in_ms(20'000));
-    // Resumes the paused threads. Threads that arrive later do not pause.
-    void release();
-
-   private:
-    friend class PausePoints;
-    struct State;
-    explicit Armed(std::shared_ptr<State> state);
-    std::shared_ptr<State> state_;
-  };
-
-  // The first `max_threads` threads that reach `name` pause there until they are released, or for at most 60 s.
-  static std::unique_ptr<Armed> arm(std::string_view name, int max_threads = 1);
-  // Runs `handler` on each thread that reaches `name`, until clear().
-  static void set_handler(std::string_view name, std::function<void()> handler);
-  // Calls `observer` with the name of every point that any thread reaches, before the point's handler, until clear().
-  static void set_observer(std::function<void(std::string_view)> observer);
-  // Disarms all points and removes the handlers and the observer. Threads that are already paused stay paused.
-  static void clear();
-  // Called by the macro.
-  static void reach(std::string_view name);
-  // True if arm(), set_handler() or set_observer() has been called since the last clear().
-  static bool any_armed() noexcept;
-};
+// Receives the name of each point that a thread reaches. nullptr while no point is armed.
+inline std::atomic<void (*)(std::string_view)> pause_point_hook{nullptr};
 
 }  // namespace ragfs
 
 #if defined(RAGFS_TEST_HOOKS)
-#define RAGFS_PAUSE_POINT(name)                                               \
-  do {                                                                        \
-    if (::ragfs::PausePoints::any_armed()) ::ragfs::PausePoints::reach(name); \
+#define RAGFS_PAUSE_POINT(name)                                                                              \
+  do {                                                                                                       \
+    if (const auto pause_hook = ::ragfs::pause_point_hook.load(std::memory_order_relaxed)) pause_hook(name); \
   } while (false)
 #else
 #define RAGFS_PAUSE_POINT(name) \

@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "ragfs/base/one_shot_event.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/base/periodic_task.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

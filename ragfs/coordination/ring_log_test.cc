@@ -6,8 +6,8 @@
 #include <map>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/coordination/ring.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/host_fixture.h"
 
 namespace ragfs {

@@ -9,8 +9,8 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/pause_point.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {

@@ -12,10 +12,10 @@
 #include <system_error>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -7,6 +7,7 @@
 
 #include "tests/cases/stack_fixture.h"
 #include "tests/support/catch_exceptions.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

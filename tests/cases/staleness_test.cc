@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "tests/cases/stack_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -8,6 +8,7 @@
 #include "ragfs/backends/local/local_backend.h"
 #include "tests/coherence/fixture.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

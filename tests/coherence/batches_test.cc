@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

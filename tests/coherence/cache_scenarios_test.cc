@@ -10,6 +10,7 @@
 #include "tests/coherence/rule_scenarios.h"
 #include "tests/coherence/watched_fixture.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -8,6 +8,7 @@
 
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/fixture.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {

@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "tests/coherence/fixture.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {

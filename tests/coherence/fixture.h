@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "ragfs/backends/mem/mem_backend.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/coordination/rules.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {

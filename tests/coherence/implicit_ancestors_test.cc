@@ -12,6 +12,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::implicit_ancestors {
 namespace {

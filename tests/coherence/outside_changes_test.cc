@@ -8,6 +8,7 @@
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/contract/backend_contract.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -4,6 +4,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/coherence/watched_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

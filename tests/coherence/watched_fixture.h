@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "tests/coherence/fixture.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tools/stress/watched_file_system.h"
 
 namespace ragfs {

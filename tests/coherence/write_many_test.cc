@@ -4,6 +4,7 @@
 
 #include "ragfs/fs/agent_context.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -16,8 +16,8 @@
 #include <random>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/store/tiering/second_tier.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::faults {
 namespace {

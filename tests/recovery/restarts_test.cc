@@ -7,9 +7,9 @@
 #include <optional>
 #include <tuple>
 
-#include "ragfs/base/pause_point.h"
 #include "tests/recovery/instance_fixture.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -6,8 +6,8 @@
 #include <cerrno>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "tests/recovery/instance_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

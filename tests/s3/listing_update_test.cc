@@ -11,6 +11,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/redis/redis_server.h"
 #include "tests/s3/two_nodes_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::s3_test {
 namespace {

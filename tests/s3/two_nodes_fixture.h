@@ -5,10 +5,10 @@
 
 #include <future>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/coordination/ring_log.h"
 #include "tests/s3/s3_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::s3_test {
 

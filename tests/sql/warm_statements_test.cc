@@ -5,9 +5,9 @@
 #include <nlohmann/json.hpp>
 
 #include "openviking/client/client.h"
-#include "ragfs/base/pause_point.h"
 #include "tests/contract/backend_contract.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::sql_test {
 namespace {

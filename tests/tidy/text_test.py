@@ -33,7 +33,7 @@ BANNED = [
      r"(?!ragfs/cli/|examples/).*"),
     ("using", r"\busing\s+namespace\s+(?!std::(\w+::)?\w*literals)", "qualify the names instead", set(), EVERY),
     ("sleep", r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<![\w.:>])sleep\s*\(",
-     "use a deadline, or in tests a pause point (ragfs/base/pause_point.h)", allowed.SLEEPS, EVERY),
+     "use a deadline, or in tests a pause point (tests/support/hooks/pause_points.h)", allowed.SLEEPS, EVERY),
     ("DISABLED_", r"\bDISABLED_", "fix or delete the test", set(), EVERY),
     ("GTEST_SKIP", r"\bGTEST_SKIP\s*\(\s*\)\s*;", "give a reason: GTEST_SKIP() << reason", set(), EVERY),
 ]

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tools/stress/random.h"
 #include "tools/stress/scratch.h"
 

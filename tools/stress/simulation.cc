@@ -11,7 +11,6 @@
 
 #include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/base/hash.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
@@ -19,6 +18,7 @@
 #include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tools/stress/emulated_key_lister.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/setting.h"

@@ -6,7 +6,7 @@
 
 #include <functional>
 
-#include "ragfs/base/pause_point.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/local_tree.h"
 
 namespace ragfs {

@@ -11,9 +11,9 @@
 #include <thread>
 
 #include "ragfs/backends/queue/queue_backend.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -12,9 +12,9 @@
 #include <map>
 #include <set>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/paths.h"
 
 namespace ragfs {

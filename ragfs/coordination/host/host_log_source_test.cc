@@ -2,8 +2,8 @@
 
 #include <sys/stat.h>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/host_fixture.h"
 
 namespace ragfs {

@@ -6,13 +6,13 @@
 #include <thread>
 
 #include "ragfs/backends/mem/mem_backend.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "tests/support/as_file_system.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -6,8 +6,8 @@
 #include <fstream>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/runtime/instance.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::server {
 namespace {

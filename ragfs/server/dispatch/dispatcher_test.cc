@@ -8,9 +8,9 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/server/routes/reply.h"
 #include "tests/support/dispatcher_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::server {
 namespace {

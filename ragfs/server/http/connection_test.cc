@@ -8,9 +8,9 @@
 #include <new>
 #include <string>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/server/http_server.h"
 #include "tests/support/dispatcher_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs::server {
 namespace {

@@ -10,8 +10,8 @@
 #include <map>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "tests/support/disk_tier_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -8,8 +8,8 @@
 #include <filesystem>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "tests/support/disk_tier_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

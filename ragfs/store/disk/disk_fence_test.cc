@@ -6,10 +6,10 @@
 #include <cerrno>
 
 #include "ragfs/base/one_shot_event.h"
-#include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"
 #include "tests/mutants/mutants.h"
 #include "tests/support/faulty_files.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

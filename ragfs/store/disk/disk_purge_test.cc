@@ -8,9 +8,9 @@
 #include <iterator>
 #include <thread>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/store/index/change_tracker.h"
 #include "tests/support/disk_tier_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -9,9 +9,9 @@
 #include <fstream>
 #include <random>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"
 #include "tests/support/disk_tier_fixture.h"
+#include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
 namespace {

@@ -8,7 +8,7 @@
 #include <string>
 #include <system_error>
 
-#include "ragfs/base/pause_point.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/second_tier_fixture.h"
 
 namespace ragfs {

@@ -3,8 +3,8 @@
 #include <cerrno>
 #include <filesystem>
 
-#include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"
+#include "tests/support/hooks/pause_points.h"
 #include "tests/support/second_tier_fixture.h"
 
 namespace ragfs {

@@ -1,6 +1,5 @@
-#include "ragfs/base/pause_point.h"
+#include "tests/support/hooks/pause_points.h"
 
-#include <atomic>
 #include <map>
 #include <utility>
 
@@ -21,7 +20,6 @@ namespace {
 constexpr int64_t kMaxPauseMs = 60'000;
 
 struct Registry {
-  std::atomic<bool> armed{false};  // a handler or an observer is set
   Mutex mutex;
   std::map<std::string, std::function<void()>, std::less<>> handlers RAGFS_GUARDED_BY(mutex);
   std::function<void(std::string_view)> observer RAGFS_GUARDED_BY(mutex);
@@ -75,20 +73,20 @@ std::unique_ptr<PausePoints::Armed> PausePoints::arm(std::string_view name, int 
 void PausePoints::set_handler(std::string_view name, std::function<void()> handler) {
   MutexLock lock(registry().mutex);
   registry().handlers.insert_or_assign(std::string(name), std::move(handler));
-  registry().armed.store(true);
+  pause_point_hook.store(&reach);
 }
 
 void PausePoints::set_observer(std::function<void(std::string_view)> observer) {
   MutexLock lock(registry().mutex);
   registry().observer = std::move(observer);
-  registry().armed.store(true);
+  pause_point_hook.store(&reach);
 }
 
 void PausePoints::clear() {
   MutexLock lock(registry().mutex);
   registry().handlers.clear();
   registry().observer = {};
-  registry().armed.store(false);
+  pause_point_hook.store(nullptr);
 }
 
 void PausePoints::reach(std::string_view name) {
@@ -103,7 +101,5 @@ void PausePoints::reach(std::string_view name) {
   if (observer) observer(name);
   if (handler) handler();
 }
-
-bool PausePoints::any_armed() noexcept { return registry().armed.load(std::memory_order_relaxed); }
 
 }  // namespace ragfs
