@@ -36,7 +36,7 @@ function(ragfs_test name)
   set(test_programs ${test_programs} ${name} PARENT_SCOPE)
 endfunction()
 
-ragfs_test(base FOLDERS ragfs/base)
+ragfs_test(base FOLDERS ragfs/base tests/support/hooks)
 ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends_mem)
 ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
 ragfs_test(coordination FOLDERS ragfs/coordination

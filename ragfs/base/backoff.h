@@ -8,8 +8,8 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/scheduler.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -28,7 +28,7 @@ class Backoff {
     for (; failures > 1 && mean_ms < max_ms_; --failures) mean_ms = std::min(2 * mean_ms, max_ms_);
     const int64_t mean_ns = mean_ms * kNsPerMs;
 #if defined(RAGFS_TEST_HOOKS)
-    if (DeterministicScheduler::current() != nullptr) return mean_ns;  // scripts rely on exact times
+    if (Scheduler::current() != nullptr) return mean_ns;  // scripts rely on exact times
 #endif
     return mean_ns / 4 * 3 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(mean_ns / 2 + 1));
   }

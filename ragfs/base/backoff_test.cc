@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tests/support/hooks/deterministic_scheduler.h"
+
 namespace ragfs {
 namespace {
 

@@ -3,14 +3,14 @@
 #include <ctime>
 #include <memory>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 
 namespace ragfs {
 namespace {
 
 int64_t read_clock_ns(clockid_t id) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+  if (auto* const scheduler = Scheduler::current(); scheduler != nullptr) {
     return id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE ? scheduler->wall_ns() : scheduler->monotonic_ns();
   }
 #endif

@@ -6,7 +6,7 @@
 
 #include <ctime>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 
 namespace ragfs {
 namespace {
@@ -28,7 +28,7 @@ void sleep_while(std::atomic<uint32_t>& word, uint32_t value, Deadline deadline)
 
 void OneShotEvent::set() noexcept {
   if (state_.exchange(kSet, std::memory_order_acq_rel) == kHasWaiters) wake(kInitialWakeups);
-  scheduler_hooks::wake(this);  // for tests: wakes the threads that wait in a DeterministicScheduler
+  scheduler_hooks::wake(this);  // for tests: wakes the threads that wait in a Scheduler
 }
 
 void OneShotEvent::wake(int waiters) noexcept {
@@ -37,7 +37,7 @@ void OneShotEvent::wake(int waiters) noexcept {
 
 bool OneShotEvent::wait_until(Deadline deadline) noexcept {
 #if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+  if (auto* const scheduler = Scheduler::current(); scheduler != nullptr) {
     while (!is_set() && scheduler->wait_for(this, deadline.at_monotonic_ns())) {
     }
     return is_set();

@@ -5,13 +5,13 @@
 
 #include <cstdlib>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 
 namespace ragfs {
 
 uint64_t random_u64() {
 #if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) return scheduler->random();
+  if (auto* const scheduler = Scheduler::current(); scheduler != nullptr) return scheduler->random();
 #endif
   uint64_t value = 0;
   // After boot, a request this small is neither short nor blocking. There is no safe fallback if it fails.

@@ -1,7 +1,7 @@
 // Unpredictable random numbers for identifiers, seeds and epochs.
 //
 // Each number costs a getrandom(2) call, which is too slow for the path of a cache hit. Do not use
-// these for encryption keys: in a simulation (deterministic_scheduler.h) they derive from the scheduler's seed.
+// these for encryption keys: in a simulation (scheduler.h) they derive from the scheduler's seed.
 // Thread safety: may be called from any thread.
 #pragma once
 

@@ -6,7 +6,7 @@ namespace ragfs {
 
 bool CondVar::wait_until(Mutex& mutex, Deadline deadline) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+  if (auto* const scheduler = Scheduler::current(); scheduler != nullptr) {
     // No notification is lost between these two calls: the scheduler switches threads only when this one blocks.
     mutex.unlock();
     const bool woken = scheduler->wait_for(this, deadline.at_monotonic_ns());

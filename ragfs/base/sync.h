@@ -2,7 +2,7 @@
 //
 // All locks in the project use these types, so that clang checks at compile time that guarded data is accessed under
 // its lock. Never hold a mutex across network I/O, disk I/O or a callback.
-// The scheduler_hooks let a test control the order of threads (deterministic_scheduler.h). Without RAGFS_TEST_HOOKS,
+// The scheduler_hooks let a test control the order of threads (scheduler.h). Without RAGFS_TEST_HOOKS,
 // their lock functions only lock the mutex, and wake() does nothing.
 // Thread safety: a mutex or CondVar may be used from any thread; a scoped lock stays on its thread.
 #pragma once
@@ -11,7 +11,7 @@
 #include <mutex>
 #include <shared_mutex>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 #include "ragfs/context.h"
 
 #if defined(__clang__)

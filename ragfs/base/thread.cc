@@ -46,8 +46,8 @@ struct ExitNotifier {
   ~ExitNotifier() {
     if (scheduler != nullptr) scheduler->exit_thread(state);
   }
-  DeterministicScheduler* scheduler = nullptr;
-  DeterministicScheduler::ThreadState* state = nullptr;
+  Scheduler* scheduler = nullptr;
+  Scheduler::ThreadState* state = nullptr;
 };
 
 thread_local ExitNotifier exit_notifier;
@@ -55,22 +55,23 @@ thread_local ExitNotifier exit_notifier;
 // Unregisters the thread if std::thread throws. Otherwise the scheduler would switch to a thread that does not exist.
 struct StartGuard {
   ~StartGuard() {
-    if (state != nullptr) DeterministicScheduler::cancel_thread(state);
+    if (state != nullptr) scheduler->cancel_thread(state);
   }
-  DeterministicScheduler::ThreadState* state = nullptr;
+  Scheduler* scheduler = nullptr;
+  Scheduler::ThreadState* state = nullptr;
 };
 
 }  // namespace
 
 Thread::Thread(const char* name, std::function<void()> work) {
-  auto* const scheduler = DeterministicScheduler::current();
+  auto* const scheduler = Scheduler::current();
   if (scheduler == nullptr) {
     RAGFS_PAUSE_POINT("thread.start");
     thread_ = named_thread(name, std::move(work));
     return;
   }
   state_ = scheduler->add_thread(name);
-  StartGuard start_guard{state_};
+  StartGuard start_guard{scheduler, state_};
   thread_ = named_thread(name, [scheduler, state = state_, work = std::move(work)] {
     exit_notifier.scheduler = scheduler;
     exit_notifier.state = state;
@@ -81,9 +82,9 @@ Thread::Thread(const char* name, std::function<void()> work) {
 }
 
 void Thread::join() {
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr && state_ != nullptr) {
+  if (auto* const scheduler = Scheduler::current(); scheduler != nullptr && state_ != nullptr) {
     // The scheduler runs one thread at a time. Blocking in std::thread::join() would never let the other one run.
-    while (!DeterministicScheduler::has_exited(state_)) scheduler->wait_for(state_, DeterministicScheduler::kNever);
+    while (!scheduler->has_exited(state_)) scheduler->wait_for(state_, Scheduler::kNever);
   }
   thread_.join();
 }

@@ -1,4 +1,4 @@
-// Thread: a named thread that is joined on destruction. Its creator's DeterministicScheduler, if any, controls it.
+// Thread: a named thread that is joined on destruction. Its creator's Scheduler, if any, controls it.
 //
 // Prefer ThreadPool or PeriodicTask. A plain Thread suits an event loop, or a single call that may never return.
 // Thread safety: an object belongs to one thread at a time.
@@ -8,7 +8,7 @@
 #include <thread>
 #include <utility>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
@@ -47,7 +47,7 @@ class Thread {
  private:
   std::thread thread_;
 #if defined(RAGFS_TEST_HOOKS)
-  DeterministicScheduler::ThreadState* state_ = nullptr;  // nullptr if no scheduler controls the thread
+  Scheduler::ThreadState* state_ = nullptr;  // nullptr if no scheduler controls the thread
 #endif
 };
 

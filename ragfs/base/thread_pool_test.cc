@@ -13,6 +13,7 @@
 
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/periodic_task.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 #include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {

@@ -1,7 +1,7 @@
 #include <ctime>
 #include <memory>
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/base/scheduler.h"
 #include "ragfs/coordination/invalidation_log.h"
 
 namespace ragfs {
@@ -11,7 +11,7 @@ class BootClock final : public Clock {
  public:
   int64_t monotonic_ns() const override {
 #if defined(RAGFS_TEST_HOOKS)
-    if (auto* const scheduler = DeterministicScheduler::current()) return scheduler->monotonic_ns();
+    if (auto* const scheduler = Scheduler::current()) return scheduler->monotonic_ns();
 #endif
     timespec now{};
     ::clock_gettime(CLOCK_BOOTTIME, &now);

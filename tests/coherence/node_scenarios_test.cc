@@ -10,13 +10,13 @@
 #include <utility>
 
 #include "ragfs/backends/mem/mem_backend.h"
-#include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/coordination/epoch/record_log_source.h"
 #include "ragfs/coordination/ring_log.h"
 #include "tests/coherence/rule_scenarios.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 #include "tests/support/hooks/pause_points.h"
 #include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/scratch.h"

@@ -6,12 +6,12 @@
 #include <random>
 
 #include "ragfs/backends/mem/mem_backend.h"
-#include "ragfs/base/deterministic_scheduler.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/scan/scan_plan.h"
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 #include "tools/stress/emulated_key_lister.h"
 
 namespace ragfs {
@@ -63,7 +63,7 @@ class SlowKeyLister final : public EmulatedKeyLister {
   using EmulatedKeyLister::EmulatedKeyLister;
   Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override {
     Result<KeyPage> page = EmulatedKeyLister::list_keys(ctx, after);
-    DeterministicScheduler& scheduler = *DeterministicScheduler::current();
+    auto& scheduler = static_cast<DeterministicScheduler&>(*Scheduler::current());
     (void)scheduler.wait_for(this, scheduler.monotonic_ns() + 115 * kNsPerMs);
     if (on_page) on_page(page);
     return page;

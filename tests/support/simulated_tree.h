@@ -14,6 +14,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/ring_log.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
 

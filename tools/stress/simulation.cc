@@ -1,6 +1,6 @@
 #include "tools/stress/simulation.h"
 
-#include "ragfs/base/deterministic_scheduler.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
 

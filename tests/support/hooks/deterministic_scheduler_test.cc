@@ -1,4 +1,4 @@
-#include "ragfs/base/deterministic_scheduler.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 
 #include <gtest/gtest.h>
 

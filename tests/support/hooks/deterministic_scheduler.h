@@ -10,44 +10,36 @@
 //
 // The design follows CHESS (Musuvathi et al., OSDI 2008). The priorities follow PCT (Burckhardt et al., ASPLOS 2010): a
 // bug that needs d ordering constraints can be triggered by lowering priorities at d - 1 points.
-// Without RAGFS_TEST_HOOKS the class does not exist, and the hooks below are the plain operations.
+// Without RAGFS_TEST_HOOKS the class does not exist.
 // Thread safety: only the running thread may call methods. Uncontrolled threads must not hold a Mutex that a controlled
 // thread needs.
 #pragma once
 
-#include <cstddef>
-#include <cstdint>
-
-#if defined(RAGFS_TEST_HOOKS)
 #include <sched.h>
 
-#include <limits>
+#include <cstddef>
+#include <cstdint>
 #include <map>
 #include <memory>
 #include <optional>
 #include <semaphore>
 #include <string>
 #include <vector>
-#endif
+
+#include "ragfs/base/scheduler.h"
 
 namespace ragfs {
 
 #if defined(RAGFS_TEST_HOOKS)
 
-class DeterministicScheduler {
+class DeterministicScheduler final : public Scheduler {
  public:
-  struct ThreadState;
-  static constexpr int64_t kNever = std::numeric_limits<int64_t>::max();
-
   // The calling thread becomes the first controlled thread, with priority 0, and continues to run.
   explicit DeterministicScheduler(uint64_t seed);
   // Must run on the creating thread, after all other controlled threads have been joined.
-  ~DeterministicScheduler();
+  ~DeterministicScheduler() override;
   DeterministicScheduler(const DeterministicScheduler&) = delete;
   DeterministicScheduler& operator=(const DeterministicScheduler&) = delete;
-
-  // Returns the scheduler that controls the calling thread, or nullptr.
-  static DeterministicScheduler* current() noexcept { return current_; }
 
   // Scheduling decisions, made by the simulation.
 
@@ -65,25 +57,16 @@ class DeterministicScheduler {
   void step_wall_ns(int64_t delta_ns) { wall_offset_ns_ += delta_ns; }
   uint64_t switches() const { return switches_; }
 
-  // Hooks for Clock, random_u64(), the synchronization primitives and Thread.
-
-  int64_t monotonic_ns() { return now_ns_ += kStepNs; }
-  int64_t wall_ns() { return monotonic_ns() + wall_offset_ns_; }
-  uint64_t random();
-  // Blocks until wake(event) or the deadline. `event` is any address that identifies the wait. Returns false on
-  // timeout.
-  bool wait_for(const void* event, int64_t until_ns);
-  // Makes up to `max_waiters` threads that wait for `event` runnable, oldest first. Does not switch.
-  void wake(const void* event, size_t max_waiters);
-  // Registers a thread that is about to be started. The scheduler owns the result.
-  ThreadState* add_thread(const char* name);
-  // A new thread calls this first; it blocks until the thread is scheduled.
-  void enter_thread(ThreadState* state);
-  // A thread calls this last; it wakes joiners and switches to the next thread.
-  void exit_thread(ThreadState* state);
-  // Unregisters a thread that could not be started.
-  static void cancel_thread(ThreadState* state);
-  static bool has_exited(const ThreadState* state);
+  int64_t monotonic_ns() override { return now_ns_ += kStepNs; }
+  int64_t wall_ns() override { return monotonic_ns() + wall_offset_ns_; }
+  uint64_t random() override;
+  bool wait_for(const void* event, int64_t until_ns) override;
+  void wake(const void* event, size_t max_waiters) override;
+  ThreadState* add_thread(const char* name) override;
+  void enter_thread(ThreadState* state) override;
+  void exit_thread(ThreadState* state) override;
+  void cancel_thread(ThreadState* state) override;
+  bool has_exited(const ThreadState* state) const override;
 
  private:
   static constexpr int64_t kStepNs = 100;
@@ -92,8 +75,6 @@ class DeterministicScheduler {
   // process if there is no deadline, because that is a deadlock.
   ThreadState* pick_next();
   void switch_to(ThreadState* to);
-
-  inline static constinit thread_local DeterministicScheduler* current_ = nullptr;
 
   int64_t now_ns_ = 1'000'000'000'000;
   int64_t wall_offset_ns_ = 1'700'000'000'000'000'000;
@@ -108,41 +89,5 @@ class DeterministicScheduler {
 };
 
 #endif
-
-// The primitives of sync.h call these, so that a controlled thread blocks in the scheduler instead of the kernel.
-namespace scheduler_hooks {
-
-template <typename M>
-void lock(M& mutex) {
-#if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
-    while (!mutex.try_lock()) scheduler->wait_for(&mutex, DeterministicScheduler::kNever);
-    return;
-  }
-#endif
-  mutex.lock();
-}
-
-template <typename M>
-void lock_shared(M& mutex) {
-#if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
-    while (!mutex.try_lock_shared()) scheduler->wait_for(&mutex, DeterministicScheduler::kNever);
-    return;
-  }
-#endif
-  mutex.lock_shared();
-}
-
-// Call after `event` has occurred, such as an unlock or a notification.
-inline void wake([[maybe_unused]] const void* event, [[maybe_unused]] size_t max_waiters = SIZE_MAX) {
-#if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
-    scheduler->wake(event, max_waiters);
-  }
-#endif
-}
-
-}  // namespace scheduler_hooks
 
 }  // namespace ragfs

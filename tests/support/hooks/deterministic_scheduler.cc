@@ -1,4 +1,4 @@
-#include "ragfs/base/deterministic_scheduler.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
 
@@ -10,7 +10,7 @@
 
 namespace ragfs {
 
-struct DeterministicScheduler::ThreadState {
+struct Scheduler::ThreadState {
   std::binary_semaphore resume{0};
   int priority = 0;
   uint64_t queued_at = 0;               // sequence number of the last state change, for FIFO order
@@ -140,7 +140,7 @@ void DeterministicScheduler::exit_thread(ThreadState* state) {
 
 void DeterministicScheduler::cancel_thread(ThreadState* state) { state->exited = true; }
 
-bool DeterministicScheduler::has_exited(const ThreadState* state) { return state->exited; }
+bool DeterministicScheduler::has_exited(const ThreadState* state) const { return state->exited; }
 
 }  // namespace ragfs
 
