@@ -9,21 +9,12 @@
 #include <cmath>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
-
-std::string rfc3339(int64_t timestamp_ns) {
-  const time_t secs = timestamp_ns / kNsPerSec;
-  struct tm parts{};
-  const DeferFork defer_fork;  // gmtime_r() takes a global lock
-  gmtime_r(&secs, &parts);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z", parts.tm_year + 1900, parts.tm_mon + 1,
-                     parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, timestamp_ns % kNsPerSec);
-}
 
 // Returns nanoseconds since 1970, or 0 if `text` is malformed. Older releases of OpenViking wrote local times.
 int64_t parse_rfc3339(const std::string& text) {
@@ -64,7 +55,7 @@ std::string extract_data(std::string_view text, std::string& data) {
 
 std::string message_text(const QueueMessage& message) {
   std::string text = fmt::format("{{\"id\":{},{}", dump(Json(message.id)), kDataArrayStart);
-  const std::string end = fmt::format("],\"timestamp\":\"{}\"}}", rfc3339(message.timestamp_ns));
+  const std::string end = fmt::format("],\"timestamp\":\"{}\"}}", format_rfc3339(message.timestamp_ns));
   text.reserve(text.size() + 4 * message.data.size() + end.size());
   for (const char byte : message.data) {
     const fmt::format_int digits(static_cast<unsigned char>(byte));

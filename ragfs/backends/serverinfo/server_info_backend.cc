@@ -7,7 +7,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/json/json.h"
@@ -39,15 +39,6 @@ std::string uptime_text(int64_t secs) {
   return fmt::format("{}h{}m{}s", secs / kHour, secs % kHour / kMinute, secs % kMinute);
 }
 
-std::string time_text(int64_t wall_ns) {
-  const time_t secs = wall_ns / kNsPerSec;
-  struct tm parts{};
-  const DeferFork defer_fork;  // gmtime_r() takes a global lock
-  gmtime_r(&secs, &parts);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
-                     parts.tm_hour, parts.tm_min, parts.tm_sec);
-}
-
 }  // namespace
 
 ServerInfoBackend::ServerInfoBackend(std::string version)
@@ -64,8 +55,9 @@ Result<std::string> ServerInfoBackend::content(PathView path) const {
   if (name == "uptime") return uptime_text(secs) + "\n";
   if (name == "stats") return dump({{"uptime_seconds", secs}, {"uptime", uptime_text(secs)}}, 2) + "\n";
   if (name == "server_info") {
-    const Json info = {
-        {"version", version_}, {"uptime", uptime_text(secs)}, {"start_time", time_text(started_wall_ns_)}};
+    const Json info = {{"version", version_},
+                       {"uptime", uptime_text(secs)},
+                       {"start_time", format_rfc3339(started_wall_ns_, TimeFraction::never)}};
     return dump(info, 2) + "\n";
   }
   return fail(ErrorCode::not_found, std::string(path.text()));

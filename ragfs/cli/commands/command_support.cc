@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/time_text.h"
 #include "ragfs/cli/output/text.h"
 
 namespace ragfs::cli {

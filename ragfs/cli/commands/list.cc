@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/spool.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"

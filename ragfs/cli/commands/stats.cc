@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/cli/admin/admin_command.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::cli {
@@ -14,19 +15,6 @@ namespace {
 bool is_unsafe_on_terminal(uint32_t code) {
   return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
          (code >= 0x2028 && code <= 0x202E) || (code >= 0x2066 && code <= 0x2069) || code == 0xFEFF;
-}
-
-struct tm split_time(int64_t ns, bool local, int64_t& fraction_ns) {
-  constexpr int64_t kSecond = 1'000'000'000;
-  fraction_ns = ((ns % kSecond) + kSecond) % kSecond;  // not negative, even before 1970
-  const time_t seconds = (ns - fraction_ns) / kSecond;
-  struct tm parts{};
-  if (local) {
-    ::localtime_r(&seconds, &parts);
-  } else {
-    ::gmtime_r(&seconds, &parts);
-  }
-  return parts;
 }
 
 }  // namespace
@@ -108,17 +96,11 @@ std::string format_duration(int64_t ns) {
 }
 
 std::string format_local_time(int64_t ns) {
-  int64_t fraction_ns = 0;
-  const struct tm parts = split_time(ns, true, fraction_ns);
+  const time_t seconds = ns / kNsPerSec - (ns % kNsPerSec < 0 ? 1 : 0);  // rounds down, even before 1970
+  struct tm parts{};
+  ::localtime_r(&seconds, &parts);
   return fmt::format("{:04}-{:02}-{:02} {:02}:{:02}", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
                      parts.tm_hour, parts.tm_min);
-}
-
-std::string format_rfc3339(int64_t ns) {
-  int64_t fraction_ns = 0;
-  const struct tm parts = split_time(ns, false, fraction_ns);
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z", parts.tm_year + 1900, parts.tm_mon + 1,
-                     parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, fraction_ns);
 }
 
 std::string format_mode(const FileInfo& info) {

@@ -36,8 +36,6 @@ std::string format_quantity(uint64_t count, std::string_view singular, std::stri
 std::string format_duration(int64_t ns);
 // "2026-01-31 23:59", in the local time zone. `ns` is Unix time.
 std::string format_local_time(int64_t ns);
-// "2026-01-31T23:59:59.123456789Z". `ns` is Unix time.
-std::string format_rfc3339(int64_t ns);
 // "drwxr-xr-x".
 std::string format_mode(const FileInfo& info);
 std::string_view kind_text(FileKind kind);  // "file", "directory", "other"

@@ -1,13 +1,12 @@
 #include "ragfs/runtime/health/health_report.h"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <array>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/time_text.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
 
 namespace ragfs {
@@ -15,11 +14,6 @@ namespace {
 
 constexpr std::array<std::string_view, 3> kComponentKindNames = {"mount", "provider", "disk"};
 constexpr std::array<std::string_view, 3> kHealthStateNames = {"ok", "degraded", "down"};
-
-std::string utc_time_text(int64_t unix_ms) {
-  const DeferFork defer_fork;  // gmtime_r() takes a global lock
-  return fmt::format("{:%Y-%m-%dT%H:%M:%S}Z", fmt::gmtime(static_cast<std::time_t>(unix_ms / 1000)));
-}
 
 }  // namespace
 
@@ -63,7 +57,7 @@ Json components_json(const HealthReport& report) {
                     {"state", name_of(component.state)},
                     {"reason", component.cause()},
                     {"hint", component.hint},
-                    {"since", utc_time_text(component.since_ms)}});
+                    {"since", format_rfc3339(component.since_ms * 1'000'000, TimeFraction::never)}});
     if (!component.coordination.empty()) list.back()["coordination"] = component.coordination;
   }
   return list;

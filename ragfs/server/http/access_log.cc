@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/server/routes/reply.h"
 
@@ -58,7 +59,7 @@ void AccessLog::replace(Output next) {
 void AccessLog::add(const AccessEntry& entry) {
   const Output out = output();
   if (out.writer == nullptr) return;
-  const std::string time = rfc3339(Clock::system().wall_ns());
+  const std::string time = format_rfc3339(Clock::system().wall_ns(), TimeFraction::unless_zero);
   const char* const level = entry.status >= 500 ? "error" : "info";
   const Json fields = access_fields(entry);
   std::string line;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/time_text.h"
 #include "ragfs/server/files/file_source.h"
 #include "ragfs/server/files/file_writes.h"
 #include "ragfs/server/limits/request_memory.h"
@@ -27,7 +28,7 @@ Json handle_json(const HandleInfo& info) {
   add_name(json, "path", info.path.text());
   json["flags"] = info.flags;
   json["lease"] = info.lease_s;
-  json["expires_at"] = rfc3339(info.expires_at_ns);
+  json["expires_at"] = format_rfc3339(info.expires_at_ns, TimeFraction::unless_zero);
   return json;
 }
 

@@ -2,8 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <ctime>
 #include <nlohmann/json.hpp>
+
+#include "ragfs/base/time_text.h"
 
 namespace ragfs::server {
 
@@ -70,7 +71,7 @@ Json file_json(const FileInfo& info) {
   Json json = json_with_name("name", info.name);  // adds "name_b64" if the name is not valid UTF-8
   json["size"] = info.size;
   json["mode"] = info.mode & 07777;
-  json["modTime"] = rfc3339(info.mtime_ns);
+  json["modTime"] = format_rfc3339(info.mtime_ns, TimeFraction::unless_zero);
   json["isDir"] = info.is_dir();
   const char* type = info.is_dir() ? "directory" : info.kind == FileKind::file ? "file" : "other";
   json["meta"] = {{"Name", ""}, {"Type", type}, {"Content", Json::object()}};
@@ -82,22 +83,6 @@ Json with_skipped(Json document, const SkippedPaths& skipped) {
   for (const std::string& path : skipped.paths) document["skipped"].push_back(json_with_name("path", path));
   document["skipped_count"] = skipped.count;
   return document;
-}
-
-std::string rfc3339(int64_t ns) {
-  int64_t seconds = ns / 1'000'000'000;
-  int64_t fraction_ns = ns % 1'000'000'000;
-  if (fraction_ns < 0) {
-    fraction_ns += 1'000'000'000;
-    seconds -= 1;
-  }
-  const std::time_t unix_time = seconds;
-  std::tm utc{};
-  if (gmtime_r(&unix_time, &utc) == nullptr) return "1970-01-01T00:00:00Z";
-  std::string text = fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}", utc.tm_year + 1900, utc.tm_mon + 1, utc.tm_mday,
-                                 utc.tm_hour, utc.tm_min, utc.tm_sec);
-  if (fraction_ns != 0) text += fmt::format(".{:09}", fraction_ns);
-  return text + "Z";
 }
 
 }  // namespace ragfs::server

@@ -28,7 +28,5 @@ Json file_json(const FileInfo& info);
 // Returns the reply of a recursive directory walk: `document`, plus "skipped" and "skipped_count" if the walk skipped
 // any path for lack of permission.
 Json with_skipped(Json document, const SkippedPaths& skipped);
-// Formats nanoseconds since the Unix epoch, such as "2026-01-31T23:59:59.123456789Z".
-std::string rfc3339(int64_t ns);
 
 }  // namespace ragfs::server
