@@ -9,6 +9,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/range_check.h"
 #include "ragfs/clock.h"
 #include "ragfs/json/json.h"
 
@@ -123,9 +124,7 @@ Result<void> QueueConfig::validate() const {
     return fail(ErrorCode::config,
                 fmt::format("visibility_timeout_sec: {} is not allowed; it must be 0 or more", visibility_timeout_sec));
   }
-  if (busy_timeout_ms >= 0 && busy_timeout_ms <= INT32_MAX) return {};
-  return fail(ErrorCode::config,
-              fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
+  return require_in_range("busy_timeout_ms", busy_timeout_ms, 0, INT32_MAX);
 }
 
 Result<std::unique_ptr<QueueBackend>> QueueBackend::open(const QueueConfig& config) {

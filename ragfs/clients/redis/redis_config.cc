@@ -4,6 +4,7 @@
 
 #include <charconv>
 
+#include "ragfs/base/range_check.h"
 #include "ragfs/base/secret_text.h"
 
 namespace ragfs::redis {
@@ -18,11 +19,6 @@ std::unexpected<Error> invalid_endpoint(std::string_view text, std::string_view 
       ErrorCode::config,
       fmt::format("\"{}\" is not a valid endpoint: {}; use redis://HOST:PORT, rediss://HOST:PORT or unix:///PATH",
                   address_has_credentials(text) ? "***" : text, reason));
-}
-
-Result<void> in_range(std::string_view field, int64_t value, int64_t min, int64_t max) {
-  if (value >= min && value <= max) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, min, max));
 }
 
 }  // namespace
@@ -91,14 +87,14 @@ Result<void> RedisConfig::validate() const {
   if (tls.cert_file.empty() != tls.key_file.empty()) {
     return fail(ErrorCode::config, "tls_cert_file, tls_key_file: one is missing; a client certificate needs both");
   }
-  if (auto ok = in_range("db", db, 0, 1'000'000); !ok) return ok;
-  if (auto ok = in_range("pool_size", pool_size, 1, 1024); !ok) return ok;
-  if (auto ok = in_range("connect_timeout_ms", connect_timeout_ms, 1, 60'000); !ok) return ok;
-  if (auto ok = in_range("max_batch_keys", max_batch_keys, 1, 100'000); !ok) return ok;
-  if (auto ok = in_range("max_batch_bytes", max_batch_bytes, 1024, int64_t{1} << 30); !ok) return ok;
-  if (auto ok = in_range("wait_replicas", wait_replicas, 0, 100); !ok) return ok;
-  if (auto ok = in_range("wait_timeout_ms", wait_timeout_ms, 1, 60'000); !ok) return ok;
-  return in_range("verify_interval_ms", verify_interval_ms, 1, 3'600'000);
+  if (auto ok = require_in_range("db", db, 0, 1'000'000); !ok) return ok;
+  if (auto ok = require_in_range("pool_size", pool_size, 1, 1024); !ok) return ok;
+  if (auto ok = require_in_range("connect_timeout_ms", connect_timeout_ms, 1, 60'000); !ok) return ok;
+  if (auto ok = require_in_range("max_batch_keys", max_batch_keys, 1, 100'000); !ok) return ok;
+  if (auto ok = require_in_range("max_batch_bytes", max_batch_bytes, 1024, int64_t{1} << 30); !ok) return ok;
+  if (auto ok = require_in_range("wait_replicas", wait_replicas, 0, 100); !ok) return ok;
+  if (auto ok = require_in_range("wait_timeout_ms", wait_timeout_ms, 1, 60'000); !ok) return ok;
+  return require_in_range("verify_interval_ms", verify_interval_ms, 1, 3'600'000);
 }
 
 }  // namespace ragfs::redis
