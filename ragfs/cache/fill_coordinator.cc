@@ -11,6 +11,7 @@
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/scan/listing_version.h"
 #include "ragfs/coordination/rules.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -29,7 +30,7 @@ void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
 }  // namespace
 
 void normalize_listing(std::vector<FileInfo>& entries) {
-  std::erase_if(entries, [](const FileInfo& entry) { return is_internal_lock_name(entry.name); });
+  std::erase_if(entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
   sort_entries(entries);
 }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -74,14 +75,10 @@ Result<void> CachePolicyConfig::validate() const {
   return {};
 }
 
-bool is_internal_lock_name(std::string_view name) {
-  return name == ".path.ovlock" || name.starts_with(".exact.ovlock.");
-}
-
 bool is_lock_name(std::string_view name) {
   // A fast exit for most names.
   if (!name.ends_with('k') && !name.starts_with(".e")) return false;
-  return name.ends_with(".lock") || name.ends_with(".lck") || is_internal_lock_name(name);
+  return name.ends_with(".lock") || name.ends_with(".lck") || is_lock_file_name(name);
 }
 
 bool is_control_name(std::string_view name) {

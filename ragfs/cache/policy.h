@@ -36,8 +36,6 @@ struct CachePolicyConfig {
 // Lock files (.path.ovlock, .exact.ovlock.*, *.lock, *.lck) and control files (enqueue, size, ...): never cached.
 bool is_lock_name(std::string_view name);
 bool is_control_name(std::string_view name);
-// The lock files of RAGFS itself, which listings never show.
-bool is_internal_lock_name(std::string_view name);
 
 // The classification of a path. If several classes apply, the first one wins.
 enum class CacheClass : uint8_t {

@@ -10,6 +10,7 @@
 #include "ragfs/cache/read_after_stat.h"
 #include "ragfs/cache/verifier.h"
 #include "ragfs/coordination/rules.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -242,7 +243,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
   if (!mount_.serves(path)) {
     mount_.counters().add(CacheCounter::bypass);
     Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
-    if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_internal_lock_name(entry.name); });
+    if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
     return entries;
   }
   Result<SharedListing> listing = list(ctx, path);

@@ -9,6 +9,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 
@@ -20,7 +21,7 @@ class ListingVersion {
   }
 
   void add(const FileInfo& entry) {
-    if (is_internal_lock_name(entry.name)) return;  // as normalize_listing() does
+    if (is_lock_file_name(entry.name)) return;  // as normalize_listing() does
     uint64_t hash = hash64(entry.name);
     for (const uint64_t field : {entry.size, uint64_t{entry.mode}, static_cast<uint64_t>(entry.mtime_ns),
                                  static_cast<uint64_t>(entry.kind), uint64_t{entry.aliased}, entry.version_hash}) {
