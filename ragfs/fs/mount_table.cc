@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/hash.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/line_search.h"
@@ -18,11 +17,6 @@
 
 namespace ragfs {
 namespace {
-
-struct TextHash {
-  using is_transparent = void;
-  size_t operator()(std::string_view text) const noexcept { return hash64(text); }
-};
 
 std::unexpected<Error> mount_not_found(PathView path) { return fail_at(ErrorCode::mount_point_not_found, path); }
 
@@ -144,7 +138,7 @@ class MountTable::Table {
   }
 
   std::vector<Mount> mounts_;  // longest path first
-  std::unordered_map<std::string_view, const Mount*, TextHash, std::equal_to<>> by_path_;
+  std::unordered_map<std::string_view, const Mount*> by_path_;
 };
 
 MountTable::MountTable() : table_(std::make_shared<const Table>(std::vector<Mount>())) {}
@@ -490,9 +484,7 @@ std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std:
 Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
     Result<std::vector<TreeEntry>> entries = m.file_system->tree(ctx, p, options_for_mount(m, options));
-    if (!entries) return entries;
-    std::erase_if(*entries, [](const TreeEntry& entry) { return is_internal_name(entry.info.name); });
-    if (m.path.view().is_root()) return entries;
+    if (!entries || m.path.view().is_root()) return entries;
     for (TreeEntry& entry : *entries) entry.path.insert(0, m.path.text());
     return entries;
   });
@@ -502,9 +494,7 @@ Result<GlobPage> MountTable::glob(const Context& ctx, PathView path, std::string
                                   const GlobOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
     Result<GlobPage> page = m.file_system->glob(ctx, p, pattern, options_for_mount(m, options));
-    if (!page) return page;
-    std::erase_if(page->entries, [](const GlobEntry& entry) { return is_internal_name(entry.name); });
-    if (m.path.view().is_root()) return page;
+    if (!page || m.path.view().is_root()) return page;
     for (GlobEntry& entry : page->entries) entry.path.insert(0, m.path.text());
     return page;
   });
