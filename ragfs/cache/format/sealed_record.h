@@ -69,7 +69,6 @@ class FieldReader {
   }
   bool ok() const { return ok_; }
   bool done() const { return ok_ && rest_.empty(); }
-  size_t remaining() const { return rest_.size(); }
 
  private:
   void fail() {

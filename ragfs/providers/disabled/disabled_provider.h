@@ -27,7 +27,6 @@ class DisabledProvider final : public CacheProvider {
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  // Constant, because this provider has no writes to lose.
   Result<void> close(Deadline deadline) override;
 
  private:

@@ -32,7 +32,6 @@ class Arena {
   Arena& operator=(const Arena&) = delete;
 
   int fd() const { return fd_; }
-  uint64_t size_bytes() const { return size_bytes_; }
   char* at(uint64_t offset) const { return memory_ + offset; }
 
   // Allocates one block for each of `sizes`, or none at all. Waits for free space until the deadline.

@@ -30,7 +30,6 @@ class DiskStatus {
   // The `unavailable` error for an operation that was rejected because the tier is not usable.
   std::unexpected<Error> unavailable() const;
 
-  bool closing() const { return closing_.load(); }
   bool closing_or_fenced() const { return closing_.load() || fence_.fenced(); }
   void set_closing() { closing_.store(true); }
   // Returns true if the value changed.
