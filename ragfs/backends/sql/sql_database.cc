@@ -7,6 +7,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/range_check.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 
@@ -107,18 +108,9 @@ Result<void> SqlConfig::validate() const {
   if (address_has_credentials(server.host) || url_has_credentials(server.database) || url_has_credentials(db_path)) {
     return fail(ErrorCode::config, "host, database or db_path contains credentials; set user and password instead");
   }
-  if (busy_timeout_ms < 0 || busy_timeout_ms > INT32_MAX) {
-    return fail(ErrorCode::config,
-                fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
-  }
-  if (server.stall_timeout_ms < 1 || server.stall_timeout_ms > INT32_MAX) {
-    return fail(ErrorCode::config, fmt::format("stall_timeout_ms: {} is not allowed; it must be 1 to {}",
-                                               server.stall_timeout_ms, INT32_MAX));
-  }
-  if (max_file_bytes < 1 || max_file_bytes > kMaxFileBytes) {
-    return fail(ErrorCode::config,
-                fmt::format("max_file_bytes: {} is not allowed; it must be 1 to {}", max_file_bytes, kMaxFileBytes));
-  }
+  if (auto ok = require_in_range("busy_timeout_ms", busy_timeout_ms, 0, INT32_MAX); !ok) return ok;
+  if (auto ok = require_in_range("stall_timeout_ms", server.stall_timeout_ms, 1, INT32_MAX); !ok) return ok;
+  if (auto ok = require_in_range("max_file_bytes", max_file_bytes, 1, kMaxFileBytes); !ok) return ok;
   // Checks only pool_size. open() chooses the real number of writers.
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
