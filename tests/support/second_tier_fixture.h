@@ -85,8 +85,8 @@ class SecondTierTest : public testing::Test {
   }
   bool flush() { return tier_->flush(Deadline::in_ms(20'000)); }
   double metric(std::string_view name) const {
-    for (const NamedCount& count : tier_->metrics()) {
-      if (ProviderMetric{count.name, 0, count.labels}.full_name() == name) return static_cast<double>(count.value);
+    for (const ProviderMetric& count : tier_->metrics()) {
+      if (count.full_name() == name) return count.value;
     }
     return -1;
   }

@@ -228,9 +228,7 @@ std::vector<ProviderMetric> EmbeddedProvider::metrics() const {
                                      metric("dram_rejected_too_large_total", stats.rejected_too_large),
                                      metric("dram_rejected_full_total", stats.rejected_full)};
   if (second_ == nullptr) return all;
-  for (NamedCount& count : second_->metrics()) {
-    all.push_back({std::move(count.name), static_cast<double>(count.value), std::move(count.labels)});
-  }
+  for (ProviderMetric& of_disks : second_->metrics()) all.push_back(std::move(of_disks));
   return all;
 }
 

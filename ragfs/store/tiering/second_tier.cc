@@ -221,10 +221,10 @@ std::vector<std::string> SecondTier::warnings() const {
   return out;
 }
 
-std::vector<NamedCount> SecondTier::metrics() const {
-  std::vector<NamedCount> out = disks_.metrics();
-  out.push_back({"disk_promotions_total", promotions_.load()});
-  out.push_back({"disk_promotions_rejected_total", promotions_rejected_.load()});
+std::vector<ProviderMetric> SecondTier::metrics() const {
+  std::vector<ProviderMetric> out = disks_.metrics();
+  out.push_back({"disk_promotions_total", static_cast<double>(promotions_.load())});
+  out.push_back({"disk_promotions_rejected_total", static_cast<double>(promotions_rejected_.load())});
   return out;
 }
 

@@ -111,7 +111,7 @@ class SecondTier final : public EvictionSink {
   // One message per directory that is out of service.
   std::vector<std::string> warnings() const;
   // Totals over all directories, and per-directory gauges with a `dir` label.
-  std::vector<NamedCount> metrics() const;
+  std::vector<ProviderMetric> metrics() const;
   // A snapshot, in the order of the configuration.
   std::vector<std::shared_ptr<DiskShard>> shards() const { return disks_.all(); }
   ShardSet& disks() { return disks_; }

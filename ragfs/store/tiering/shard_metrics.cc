@@ -4,12 +4,14 @@
 
 namespace ragfs {
 
-void add_shard_counters(const DiskShard& shard, std::vector<NamedCount>& totals) {
+using MetricLabels = decltype(ProviderMetric::labels);
+
+void add_shard_counters(const DiskShard& shard, std::vector<ProviderMetric>& totals) {
   // Counters are matched with `totals` by position, so every shard adds the same ones, as zeros if it has no disk.
   size_t position = 0;
-  const auto add = [&](std::string_view name, uint64_t value, NamedCount::Labels labels = {}) {
+  const auto add = [&](std::string_view name, uint64_t value, MetricLabels labels = {}) {
     if (position == totals.size()) totals.push_back({fmt::format("disk_{}_total", name), 0, std::move(labels)});
-    totals[position++].value += value;
+    totals[position++].value += static_cast<double>(value);
   };
   const DiskTier* disk = shard.disk();
   for (size_t i = 0; i < kOffloadCounterCount; ++i) {
@@ -30,11 +32,11 @@ void add_shard_counters(const DiskShard& shard, std::vector<NamedCount>& totals)
   add("syncfs", fence.syncfs_calls);
 }
 
-void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std::vector<NamedCount>& out) {
+void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std::vector<ProviderMetric>& out) {
   const auto total = [&](std::string name, auto metric) {
     uint64_t sum = 0;
     for (const auto& shard : shards) sum += shard->disk() == nullptr ? 0 : static_cast<uint64_t>(metric(*shard));
-    out.push_back({std::move(name), sum});
+    out.push_back({std::move(name), static_cast<double>(sum)});
   };
   total("disk_queue_objects", [](const DiskShard& shard) { return shard.queue().records(); });
   total("disk_queue_bytes", [](const DiskShard& shard) { return shard.queue().bytes(); });
@@ -51,7 +53,7 @@ void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std
     for (const ProviderDisk& disk : disks) {
       // Waiting for another process to release the disk is no failure, and must not raise an alert.
       const bool waits = disk.state == State::absent && disk.reason.contains("in use by another process");
-      out.push_back({name, disk.state == state && !waits ? 1U : 0U, {{"dir", disk.directory}}});
+      out.push_back({name, disk.state == state && !waits ? 1.0 : 0.0, {{"dir", disk.directory}}});
     }
   };
   gauge("disk_fenced", State::fenced);
@@ -62,10 +64,10 @@ void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std
   for (size_t i = 0; i < shards.size(); ++i) {
     if (disks[i].state != State::fenced) continue;
     const FenceReason reason = shards[i]->disk()->fence().reason();
-    NamedCount::Labels labels = {{"dir", disks[i].directory},
-                                 {"reason", reason.reason},
-                                 {"op", std::string(disk_op_name(reason.op))},
-                                 {"errno", std::string(errno_name(reason.sys_errno))}};
+    MetricLabels labels = {{"dir", disks[i].directory},
+                           {"reason", reason.reason},
+                           {"op", std::string(disk_op_name(reason.op))},
+                           {"errno", std::string(errno_name(reason.sys_errno))}};
     out.push_back({"disk_fence_info", 1, std::move(labels)});
   }
 }

@@ -159,10 +159,10 @@ bool ShardSet::replace(Slot& slot, std::shared_ptr<DiskShard> shard) {
   return true;
 }
 
-std::vector<NamedCount> ShardSet::metrics() const {
+std::vector<ProviderMetric> ShardSet::metrics() const {
   const MutexLock lock(mutex_);
   const std::vector<std::shared_ptr<DiskShard>> shards = all();
-  std::vector<NamedCount> out = replaced_counters_;
+  std::vector<ProviderMetric> out = replaced_counters_;
   for (const auto& shard : shards) add_shard_counters(*shard, out);
   append_shard_gauges(shards, out);
   return out;

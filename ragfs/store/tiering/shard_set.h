@@ -35,7 +35,7 @@ class ShardSet {
   Result<void> attach(std::string_view directory, Deadline deadline);
 
   // The counters include those of replaced shards, so they never decrease.
-  std::vector<NamedCount> metrics() const;
+  std::vector<ProviderMetric> metrics() const;
   // Call DiskShard::tick() and DiskShard::close() for all shards. tick() also retries directories that were in use.
   void tick();
   void close(Deadline deadline);
@@ -72,7 +72,7 @@ class ShardSet {
   Deadline next_take_over_ = Deadline::in_ms(0);  // used only by tick()
   mutable Mutex mutex_;                           // taken before a Slot's
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::vector<NamedCount> replaced_counters_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<ProviderMetric> replaced_counters_ RAGFS_GUARDED_BY(mutex_);
   // Replaced shards whose descriptors may still be open, because a call on their disk hangs.
   std::vector<std::shared_ptr<DiskShard>> replaced_ RAGFS_GUARDED_BY(mutex_);
 };
