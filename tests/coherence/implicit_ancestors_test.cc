@@ -126,7 +126,7 @@ class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInter
  protected:
   void reopen(bool near_tier) {
     std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value();
-    if (GetParam().start != Start::hierarchical) files = as_file_system(KvBackend::open({})).value();
+    if (GetParam().start != Start::hierarchical) files = as_file_system(std::make_unique<KvBackend>());
     backend = hooked = std::make_shared<HookedFileSystem>(files);
     hooked->mutable_traits().identity = "cacheable";
     hooked->mutable_traits().late_apply_bound_ms = 3'600'000;

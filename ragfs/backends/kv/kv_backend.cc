@@ -21,19 +21,10 @@ FileInfo directory_info(std::string_view name) {
 
 }  // namespace
 
-Result<void> KvConfig::validate() const {
-  if (capacity_bytes > 0) return {};
-  return fail(ErrorCode::config, "kvfs capacity_bytes is 0; it must be at least 1");
-}
-
-Result<std::unique_ptr<KvBackend>> KvBackend::open(const KvConfig& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  return std::unique_ptr<KvBackend>(new KvBackend(config));
-}
-
 // The traits have no identity, which disables caching: the data is already in memory.
-KvBackend::KvBackend(const KvConfig& config)
-    : Backend(FileSystemTraits{.type = "kvfs", .implicit_directories = true, .process_local = true}), config_(config) {}
+KvBackend::KvBackend(uint64_t capacity_bytes)
+    : Backend(FileSystemTraits{.type = "kvfs", .implicit_directories = true, .process_local = true}),
+      capacity_bytes_(capacity_bytes) {}
 
 FileMeta KvBackend::Value::meta() const {
   return {.size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns, .version = "", .cacheable = false};
@@ -60,9 +51,9 @@ Result<KvBackend::Values::iterator> KvBackend::put(PathView path, Bytes bytes) {
   const auto it = values_.find(path.text());
   const uint64_t before = it == values_.end() ? 0 : path.text().size() + it->second.bytes.size();
   const uint64_t after = path.text().size() + bytes.size();
-  if (used_bytes_ - before + after > config_.capacity_bytes) {
+  if (used_bytes_ - before + after > capacity_bytes_) {
     return fail(ErrorCode::full,
-                fmt::format("{} (kvfs holds {} of {} bytes)", path.text(), used_bytes_, config_.capacity_bytes));
+                fmt::format("{} (kvfs holds {} of {} bytes)", path.text(), used_bytes_, capacity_bytes_));
   }
   used_bytes_ = used_bytes_ - before + after;
   return values_.insert_or_assign(std::string(path.text()), Value{std::move(bytes), Clock::system().wall_ns()}).first;
@@ -122,7 +113,7 @@ Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std:
   if (in_place) {
     content = found->second.bytes.str();
     const uint64_t start = flag == WriteFlag::append ? content.size() : offset;
-    if (start > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
+    if (start > capacity_bytes_) return fail_at(ErrorCode::full, path);
     if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
     content.replace(std::min<size_t>(start, content.size()), data.size(), data);
   } else {
@@ -152,7 +143,7 @@ FlaggedResult<void> KvBackend::set_attributes(const Context& ctx, PathView path,
   const auto it = find(path);
   if (!change.size) return drop_value(put(path, it ? (*it)->second.bytes : Bytes()));  // touch
   if (!it) return std::unexpected(it.error());
-  if (*change.size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
+  if (*change.size > capacity_bytes_) return fail_at(ErrorCode::full, path);
   std::string content = (*it)->second.bytes.str();
   content.resize(*change.size);
   return drop_value(put(path, Bytes::from_string(std::move(content))));
@@ -216,7 +207,7 @@ FlaggedResult<void> KvBackend::rename(const Context& /*ctx*/, PathView from, Pat
   if (std::ranges::any_of(names, [&](const std::string& name) { return name.size() + growth_bytes > kMaxPathBytes; })) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
   }
-  if (used_bytes_ + growth_bytes * names.size() > config_.capacity_bytes) return fail_at(ErrorCode::full, to);
+  if (used_bytes_ + growth_bytes * names.size() > capacity_bytes_) return fail_at(ErrorCode::full, to);
   for (const std::string& name : names) {
     auto node = values_.extract(name);
     node.key() = std::string(to.text()) + name.substr(from.text().size());

@@ -10,7 +10,6 @@
 
 #include <cstdint>
 #include <map>
-#include <memory>
 #include <string>
 #include <vector>
 
@@ -19,16 +18,12 @@
 
 namespace ragfs {
 
-struct KvConfig {
-  uint64_t capacity_bytes = 1ULL << 30;  // total size of keys and values; writes beyond it fail with `full`
-
-  // Errors: config.
-  Result<void> validate() const;
-};
-
 class KvBackend final : public Backend {
  public:
-  static Result<std::unique_ptr<KvBackend>> open(const KvConfig& config);
+  static constexpr uint64_t kDefaultCapacityBytes = 1ULL << 30;
+
+  // `capacity_bytes`: total size of keys and values; writes beyond it fail with `full`.
+  explicit KvBackend(uint64_t capacity_bytes = kDefaultCapacityBytes);
 
   // Creates a key with an empty value. Empty directories do not exist.
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
@@ -56,7 +51,6 @@ class KvBackend final : public Backend {
   };
   using Values = std::map<std::string, Value, std::less<>>;
 
-  explicit KvBackend(const KvConfig& config);
   // Returns the first key below `path`, or end().
   Values::const_iterator first_below(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
   // Errors: not_found; is_a_directory if the path has children but no value.
@@ -66,7 +60,7 @@ class KvBackend final : public Backend {
   // Removes one key, but not the keys below it, and updates used_bytes_.
   void erase(Values::const_iterator it) RAGFS_REQUIRES(lock_);
 
-  const KvConfig config_;
+  const uint64_t capacity_bytes_;
   mutable SharedMutex lock_;
   Values values_ RAGFS_GUARDED_BY(lock_);  // by full path
   uint64_t used_bytes_ RAGFS_GUARDED_BY(lock_) = 0;

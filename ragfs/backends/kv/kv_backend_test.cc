@@ -30,7 +30,7 @@ class KvBackendTest : public ::testing::Test {
   }
 
   Context ctx_;
-  std::unique_ptr<FileSystem> fs_ = as_file_system(KvBackend::open({.capacity_bytes = 1000})).value();
+  std::unique_ptr<FileSystem> fs_ = as_file_system(std::make_unique<KvBackend>(/*capacity_bytes=*/1000));
 };
 
 TEST_F(KvBackendTest, KeysNeedNoParents) {

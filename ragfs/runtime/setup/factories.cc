@@ -62,7 +62,7 @@ Result<std::shared_ptr<Backend>> open_memfs(const MountConfig& mount) {
 }
 
 Result<std::shared_ptr<Backend>> open_kvfs(const MountConfig& /*mount*/) {
-  return KvBackend::open({.capacity_bytes = within_memory_limit(KvConfig().capacity_bytes)});
+  return std::make_shared<KvBackend>(within_memory_limit(KvBackend::kDefaultCapacityBytes));
 }
 
 Result<std::shared_ptr<Backend>> open_queuefs(const MountConfig& mount) {
