@@ -3,8 +3,6 @@
 // apply_upstream_mode() replaces the permission bits of a local file with the fixed ones that upstream reports.
 #include "openviking/client/client_reader.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <deque>
 #include <utility>

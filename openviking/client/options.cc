@@ -8,7 +8,6 @@
 
 #include <nlohmann/json.hpp>
 #include <utility>
-#include <vector>
 
 #include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"

@@ -1,7 +1,5 @@
 #include "ragfs/config/reload.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <cstdint>
 #include <map>

@@ -2,7 +2,6 @@
 
 #include <unicode/uchar.h>
 
-#include <optional>
 #include <ranges>
 #include <string>
 

@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <fstream>
 
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_paths.h"

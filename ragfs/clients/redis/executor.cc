@@ -1,7 +1,5 @@
 #include "ragfs/clients/redis/executor.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <map>
 #include <utility>

@@ -1,7 +1,5 @@
 #include "ragfs/locks/leases/lock_file_io.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <chrono>
 #include <map>

@@ -1,7 +1,5 @@
 #include "ragfs/server/routes/reply.h"
 
-#include <fmt/format.h>
-
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/time_text.h"
