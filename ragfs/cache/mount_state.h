@@ -26,6 +26,7 @@ struct CachedMountConfig {
   IdentityUse use;
   int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
   bool cached_grep = false;               // grep reads files through the cache and fills it
+  bool cached_encrypted_grep = true;      // the same for a search with a decoder
   uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it

@@ -247,6 +247,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
       fills_(fills),
       hints_(hints),
       cached_grep_(config.cached_grep),
+      cached_encrypted_grep_(config.cached_encrypted_grep),
       has_memory_tier_(has_memory_tier),
       read_ahead_(read_ahead) {}
 
@@ -313,7 +314,7 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
   const FileSystemTraits& traits = mount_.backend().traits();
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
   const bool prefers_backend = traits.database && (ctx.bypass_cache || !mount_.serves(path));
-  if ((cached_grep_ || options.decoder != nullptr) && !prefers_backend) {
+  if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
     CachedSource source(*this, ctx);
     return walk_grep(source, path, options, sink);
   }

@@ -45,6 +45,7 @@ class TreeWalker {
   FillCoordinator& fills_;
   PathHints& hints_;        // nonzero for the root of an earlier walk
   const bool cached_grep_;  // grep reads files through the cache and fills it
+  const bool cached_encrypted_grep_;
   const bool has_memory_tier_;
   ReadAhead* const read_ahead_;
 };

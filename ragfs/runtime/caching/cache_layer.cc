@@ -246,6 +246,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
   const bool repeats_hit = mount.config.watch && !config.use.shared;
   config.cached_grep = mount.config.cached_grep.value_or(traits.recursive_listing || (traits.database && repeats_hit));
+  config.cached_encrypted_grep = mount.config.cached_grep.value_or(true);
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.policy = policy_config(config_.cache);
