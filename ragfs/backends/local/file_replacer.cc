@@ -177,7 +177,7 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
     return staged;
   }
   return fail(ErrorCode::io,
-              fmt::format("{}: the file changed during each of {} copies; retry when no other program is writing to it",
+              fmt::format("{}: changed while it was copied, {} times; retry when no other program is writing to it",
                           from.text(), reader_.snapshot_attempts()));
 }
 

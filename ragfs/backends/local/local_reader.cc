@@ -160,7 +160,7 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
     if (data->size() == size && !*changed) return FileContent{*std::move(data), std::move(meta)};
   }
   return fail(ErrorCode::io,
-              fmt::format("{}: the file changed during each of {} reads; retry when no other program is writing to it",
+              fmt::format("{}: changed while it was read, {} times; retry when no other program is writing to it",
                           path.text(), snapshot_attempts_));
 }
 
