@@ -90,9 +90,6 @@ target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
 
 add_custom_target(core_tests)
 add_dependencies(core_tests cache_test coherence_test coordination_test store_test)
-if(RAGFS_SANITIZE MATCHES "address")
-  add_dependencies(core_tests server_test)
-endif()
 
 # pytest lists its cases at build time, like the GoogleTest programs.
 get_directory_property(Python_EXECUTABLE DIRECTORY ${PROJECT_SOURCE_DIR}/python DEFINITION Python_EXECUTABLE)

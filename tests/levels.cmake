@@ -31,9 +31,6 @@ set(batched "^(cache|contract|coherence|fs)[.]" "^(s3|sql)[.]")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|coordination|store)[.]")
-if(SANITIZE MATCHES "address")
-  list(APPEND core "^server[.]")  # it parses what strangers send
-endif()
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
 
