@@ -49,6 +49,23 @@ def test_local_backends(tmp_path, monkeypatch):
                 assert [match["file"] for match in matches] == ["/" + name for name in sorted(names)]
 
 
+@pytest.mark.parametrize("settings, fills", [({}, True), ({"cached_grep": False}, False)], ids=["default", "off"])
+def test_cached_grep_applies_to_an_encrypted_mount(tmp_path, monkeypatch, settings, fills):
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    mount = {"type": "localfs", "local_dir": str(make_tree(tmp_path / "local", {})), **settings}
+    options = configured(tmp_path, mount, encryption={"root_key_env": "ROOT_KEY"})
+    ragfs(*options, "import", make_tree(tmp_path / "source", {"a.md": TEXT}), "/")
+    with serving(*options) as (_, request):
+        def hits() -> int:
+            return json.loads(request("/api/v1/cache/stats"))["counters"]["file_hit"]
+
+        body = {"path": "/", "pattern": "needle", "recursive": True}
+        assert len(json.loads(request("/api/v1/grep", body))["matches"]) == 1
+        before = hits()
+        request("/api/v1/grep", body)
+        assert (hits() > before) == fills
+
+
 UPSTREAM_RULES = """
 import json, sys, oracle
 oracle.stand_in_for_openviking()
