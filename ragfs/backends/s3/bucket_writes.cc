@@ -186,11 +186,11 @@ std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vec
     if (!supported) {
       results[i] = std::unexpected(supported.error());
     } else if (!*supported) {
-      results[i] =
-          fail(ErrorCode::not_supported,
-               fmt::format("s3 PUT {}: the store does not enforce conditional writes; replace pathlock.provider "
-                           "filesystem with memory or cache; for snapshots, set git.backend to local",
-                           keys[i]));
+      results[i] = fail(ErrorCode::not_supported,
+                        fmt::format("s3 PUT {}: the store does not enforce conditional writes, which "
+                                    "pathlock.provider filesystem needs; for path locks, set "
+                                    "pathlock.provider to memory or cache; for snapshots, set git.backend to local",
+                                    keys[i]));
     }
   }
   return results;
