@@ -16,13 +16,13 @@ from ctest_batches import run_tests
 HELP = """\
 levels:
   ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
-  ./test --integration   other servers, failovers and failing disks; linters; ASan and TSan; the wheel in OpenViking
+  ./test --integration   other servers, failovers and failing disks; linters; cache and store under ASan and TSan
   ./test --full          everything, at full length
 
 parts of --full:
   long                   the first two levels
   asan, tsan             the C++ tests of all levels under a sanitizer
-  extra                  tests labelled "full": clang, clang-tidy, fuzzers, packages, OpenViking, long searches
+  extra                  tests labelled "full": clang, clang-tidy, fuzzers, the wheel, OpenViking, long searches
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
@@ -42,23 +42,19 @@ environment:
 
 @dataclass(frozen=True)
 class Stage:
-    """The tests of one CMake preset that have any of `labels`. `target` builds them.
-
-    Tests that compile the preset "release" themselves set `needs_release`, so that it can be built ahead of them.
-    """
+    """The tests of one CMake preset that have any of `labels`. `target` builds them."""
 
     preset: str
     labels: tuple[str, ...]
     target: str = "all"
-    needs_release: bool = False
 
 
 QUICK = [Stage("debug", ("quick",))]
 INTEGRATION = [Stage("debug", ("integration",)), Stage("asan", ("core",), "core_tests"),
-               Stage("tsan", ("core",), "core_tests"), Stage("debug", ("release",), needs_release=True)]
-ALL_LEVELS = [Stage("debug", ("quick", "integration", "release", "full"))]
+               Stage("tsan", ("core",), "core_tests")]
+ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
 PARTS = {
-    "long": Stage("debug", ("quick", "integration", "release")),
+    "long": Stage("debug", ("quick", "integration")),
     "asan": Stage("asan", ("quick", "integration", "full")),
     "tsan": Stage("tsan", ("quick", "integration", "full")),
     "extra": Stage("debug", ("full",)),
@@ -113,11 +109,11 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     build = Path("build", stage.preset)
     run_script("build", stage.preset, stage.target)
     tests = select_tests(build, stage.labels, options.pattern)
-    levels = {"integration", "release", "full"} & {label for test in tests for label in test["labels"]}
+    levels = {"integration", "full"} & {label for test in tests for label in test["labels"]}
     if options.list or not levels or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
         return tests
     try:
-        run_script("install_packages", "integration", *(levels & {"full"}))
+        run_script("install_packages", "integration", *levels)
         run_script("install_test_tools")
     except subprocess.CalledProcessError:
         if not options.pattern.pattern:
@@ -134,10 +130,9 @@ def use_idle_time_only() -> None:
 
 
 @contextlib.contextmanager
-def building_ahead(current: Stage, later: list[Stage]):
+def building_ahead(later: list[Stage]):
     """Builds the later stages while tests wait for servers and timeouts. prepare() finishes, and shows any errors."""
-    builds = [f"{stage.preset} {stage.target}" for stage in later if stage.preset != current.preset]
-    builds += ["release ragfs ragfs_openviking_client" for stage in later if stage.needs_release]
+    builds = [f"{stage.preset} {stage.target}" for stage in later]
     with subprocess.Popen(" && ".join(f"scripts/build.sh {build}" for build in builds), shell=True,
                           stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True,
                           preexec_fn=use_idle_time_only) as process:
@@ -172,7 +167,7 @@ def main() -> int:
             if options.list:
                 results |= {prefix + test["name"]: "listed" for test in tests}
             elif tests:
-                with building_ahead(stage, options.stages[number:] if options.integration else []):
+                with building_ahead(options.stages[number:] if options.integration else []):
                     stage_results = run_tests(Path("build", stage.preset), tests)
                 results |= {prefix + name: result for name, result in stage_results.items()}
     except subprocess.CalledProcessError as error:

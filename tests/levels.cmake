@@ -1,4 +1,4 @@
-# Gives each test its level (the label quick, integration, release or full) and its other CTest properties.
+# Gives each test its level (the label quick, integration or full) and its other CTest properties.
 # CTest includes this file after discovering the tests; register.cmake.in sets the upper-case variables.
 #
 # GoogleTest cases are named PROGRAM.SUITE.CASE and are matched against the patterns below. pytest cases use markers.
@@ -16,7 +16,7 @@ set(integration
 
 # Too slow for the first two levels.
 set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)"
-         "^engines[.]Near/.*/WithNearTier")
+         "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
@@ -56,14 +56,12 @@ endif()
 function(ragfs_set_labels name labels)
   if("full" IN_LIST labels)
     list(REMOVE_ITEM labels integration core)
-  elseif(NOT "integration" IN_LIST labels AND NOT "release" IN_LIST labels)
+  elseif(NOT "integration" IN_LIST labels)
     list(APPEND labels quick)
   endif()
   set(timeout_s 600)
   if("full" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
     set(timeout_s 14400)
-  elseif("release" IN_LIST labels)
-    set(timeout_s 1800)
   endif()
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment}" TIMEOUT ${timeout_s}
                        WORKING_DIRECTORY ${SOURCE_DIR})

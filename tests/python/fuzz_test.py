@@ -49,8 +49,10 @@ def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> b
                for rule in rules)
 
 
-@pytest.mark.parametrize("config, locks", [(NO_CACHE, "memory"), (EMBEDDED, "memory"), (EMBEDDED, "filesystem")],
-                         ids=["no_cache", "embedded_cache", "default_locks"])
+@pytest.mark.parametrize("config, locks", [
+    pytest.param(NO_CACHE, "memory", id="no_cache", marks=pytest.mark.full),
+    pytest.param(EMBEDDED, "memory", id="embedded_cache"),
+    pytest.param(EMBEDDED, "filesystem", id="default_locks")])
 def test_random_calls(config, locks, upstream_module, tmp_path):
     rules = [rule for rule in json.loads((HERE / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks]
     seed = stress_seed(13)

@@ -50,7 +50,7 @@ def check_licences_and_record(wheel: Path) -> None:
         assert record[name] == "sha256=" + base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
 
 
-@pytest.mark.release
+@pytest.mark.full
 def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tmp_path):
     with build_lock("packages"):
         run([ROOT / "scripts/build.sh", "release", "ragfs"], timeout=None)  # as ./run does
