@@ -1,11 +1,9 @@
 """Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
-import contextlib
 import json
 import os
 import re
-import signal
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -123,26 +121,6 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     return select_tests(build, stage.labels, options.pattern)
 
 
-def use_idle_time_only() -> None:
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    with contextlib.suppress(OSError):  # with autogroups, the kernel first divides the time between sessions
-        Path("/proc/self/autogroup").write_text("19")
-
-
-@contextlib.contextmanager
-def building_ahead(later: list[Stage]):
-    """Builds the later stages while tests wait for servers and timeouts. prepare() finishes, and shows any errors."""
-    builds = [f"{stage.preset} {stage.target}" for stage in later]
-    with subprocess.Popen(" && ".join(f"scripts/build.sh {build}" for build in builds), shell=True,
-                          stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True,
-                          preexec_fn=use_idle_time_only) as process:
-        try:
-            yield
-        finally:
-            os.killpg(process.pid, signal.SIGTERM)
-            process.communicate()  # the pipe closes when Ninja has ended too
-
-
 def summarize(results: dict[str, str], allow_skips: bool) -> int:
     """Prints the tests that did not pass and the summary line. Returns the exit code."""
     counts = {"passed": 0, "failed": 0, "skipped": 0}
@@ -161,14 +139,13 @@ def main() -> int:
     results = {}
     try:
         run_script("install_packages", "build", "python", "test")
-        for number, stage in enumerate(options.stages, start=1):
+        for stage in options.stages:
             tests = prepare(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             if options.list:
                 results |= {prefix + test["name"]: "listed" for test in tests}
             elif tests:
-                with building_ahead(options.stages[number:] if options.integration else []):
-                    stage_results = run_tests(Path("build", stage.preset), tests)
+                stage_results = run_tests(Path("build", stage.preset), tests)
                 results |= {prefix + name: result for name, result in stage_results.items()}
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
