@@ -1,10 +1,12 @@
 #include "tools/stress/watched_file_system.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
 #include "ragfs/base/hash.h"
 #include "ragfs/clock.h"
+#include "ragfs/coordination/intent_lock.h"
 #include "tools/stress/read_dirs_below.h"
 #include "tools/stress/scratch.h"
 
@@ -109,16 +111,22 @@ WatchedFileSystem::Fault WatchedFileSystem::draw_fault() {
 
 template <typename R>
 R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
-                            const std::function<R(const Context&)>& change, const std::function<void()>& partial) {
+                            const std::function<R(const Context&)>& change,
+                            const std::function<void(const Context&)>& partial) {
+  // The backend runs without the caller's locks. It must not wait for another mutation's lock inside apply(), whose
+  // mutex that mutation needs, and a delayed request outlives them. So the exclusive lock of a move is taken here.
+  if (ctx.intent_lock != nullptr && std::ranges::any_of(touched, &Touched::subtree)) {
+    const Result<bool> locked = ctx.intent_lock->make_exclusive(ctx.deadline);
+    if (!locked) return std::unexpected(locked.error());
+  }
+  Context unlocked = ctx;
+  unlocked.lock_expiry = nullptr;
+  unlocked.intent_lock = nullptr;
   maybe_stall();
   const Fault fault = draw_fault();
   if (fault == Fault::fail_before) return fail(ErrorCode::io, "injected failure before the mutation");
   if (fault == Fault::timeout_lost) return fail(ErrorCode::timeout, "injected lost request");
   if (fault == Fault::timeout_delayed) {
-    // The request is already on its way, and the caller's locks are destroyed before it lands.
-    Context unlocked = ctx;
-    unlocked.lock_expiry = nullptr;
-    unlocked.intent_lock = nullptr;
     queue_delayed([this, ctx = std::move(unlocked), touched = std::move(touched), change](int64_t expires_ns) {
       apply(touched, [&] {
         // Check the expiry again, because waiting for the change mutex may have taken time.
@@ -131,9 +139,9 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
   std::optional<R> result;
   apply(touched, [&] {
     if (fails && partial) {
-      partial();
+      partial(unlocked);
     } else {
-      result = change(ctx);
+      result = change(unlocked);
     }
   });
   maybe_stall();
@@ -247,12 +255,12 @@ FlaggedResult<void> WatchedFileSystem::remove(const Context& ctx, PathView path)
 
 FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
   const Path target(path);
-  const auto partial = [this, ctx, target] {
-    const Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, target);
+  const auto partial = [this, target](const Context& c) {
+    const Result<std::vector<FileInfo>> entries = inner_->read_dir(c, target);
     if (!entries) return;
     // Remove only one child. Removing several would expose intermediate states that the oracle does not record.
     if (entries->empty()) return;
-    if (const Result<Path> child = Path::join(target, entries->front().name)) (void)inner_->remove_all(ctx, *child);
+    if (const Result<Path> child = Path::join(target, entries->front().name)) (void)inner_->remove_all(c, *child);
   };
   return mutate<FlaggedResult<void>>(
       ctx, {{target, true}}, [this, target](const Context& c) { return inner_->remove_all(c, target); }, partial);

@@ -153,7 +153,7 @@ class WatchedFileSystem final : public FileSystemWrapper {
   // Runs one mutation with fault injection. If given, `partial` replaces `change` for Fault::fail_after.
   template <typename R>
   R mutate(const Context& ctx, std::vector<Touched> touched, const std::function<R(const Context&)>& change,
-           const std::function<void()>& partial = {});
+           const std::function<void(const Context&)>& partial = {});
   template <typename Read>
   auto run_read(const Read& read_call) -> decltype(read_call());
   void add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries);
