@@ -74,6 +74,8 @@ if(TARGET yuanrong_sdk)
   set_source_files_properties(plugins/yuanrong_sdk_test.cc PROPERTIES COMPILE_OPTIONS "-isystem;${yuanrong_headers}")
 endif()
 
+add_library(large_pages MODULE deployment/large_pages.cc)
+
 ragfs_engine_plugin(slow plugins/fakes/slow_engine.cc)
 
 # A library for the provider `dynamic`. Its copy of our Redis client is hidden from the program that loads it.

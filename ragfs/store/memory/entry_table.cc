@@ -16,7 +16,7 @@ constexpr size_t kMinHugePageTableBytes = 4 * kHugePageBytes;
 // of the committed size but at least a page. With huge pages, it extends to the next huge page boundary instead.
 bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
   if (needed <= committed) return true;
-  size_t step = std::max(std::bit_floor(committed / 16), kPageBytes);
+  size_t step = std::max(std::bit_floor(committed / 16), page_bytes());
   if (committed >= kMinHugePageTableBytes) step = kHugePageBytes - committed % kHugePageBytes;
   step = std::min(step, range.reserved_bytes() - committed);
   if (committed + step < needed || !range.commit(committed, step)) return false;

@@ -1,6 +1,7 @@
 // MemoryTier: resident memory stays within the capacity for any pattern of puts, pins and erases.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -25,7 +26,7 @@ size_t resident_bytes() {
   size_t resident = 0;
   size_t shared = 0;
   statm >> size >> resident >> shared;
-  return (resident - shared) * 4096;
+  return (resident - shared) * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
 }
 
 TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins) {

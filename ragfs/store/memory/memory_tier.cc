@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr uint64_t kMaxExpiryMs = (uint64_t{1} << 40) - 1;
-constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // in smaller shards, eviction would be nearly random
+constexpr uint64_t kMinShardPages = 512;  // in smaller shards, eviction would be nearly random, and the index too large
 constexpr uint64_t kMinShardObjects = 64;
 constexpr uint64_t kMinEntryBytes = 96;    // assumed entry size, to estimate the maximum size of a hash table
 constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
@@ -24,7 +24,7 @@ constexpr size_t kMaxScans = 64;           // of one shard
 uint32_t pick_shards(const MemoryTierConfig& config) {
   if (config.shards != 0) return config.shards;
   const uint64_t for_cpus = std::bit_ceil(std::max(4U * std::thread::hardware_concurrency(), 4U));
-  uint64_t limit = std::max<uint64_t>(config.capacity_bytes / kMinShardBytes, 1);
+  uint64_t limit = std::max<uint64_t>(config.capacity_bytes / (kMinShardPages * page_bytes()), 1);
   if (config.max_objects != 0) limit = std::min(limit, std::max<uint64_t>(config.max_objects / kMinShardObjects, 1));
   return static_cast<uint32_t>(std::min({for_cpus, std::bit_floor(limit), uint64_t{MemoryTierConfig::kMaxShards}}));
 }
@@ -50,6 +50,12 @@ Result<void> MemoryTierConfig::validate() const {
   if (shards > kMaxShards || (shards != 0 && !std::has_single_bit(shards))) {
     return fail(ErrorCode::config,
                 fmt::format("shards is {}; allowed: 0 (automatic) or a power of two up to {}", shards, kMaxShards));
+  }
+  // The index of a shard takes at least two pages. Half of the capacity must remain for objects.
+  if (const uint64_t needed_bytes = 4 * page_bytes() * shards; capacity_bytes < needed_bytes) {
+    return fail(
+        ErrorCode::config,
+        fmt::format("shards is {}, which needs at least {} bytes of memory; use 0 (automatic)", shards, needed_bytes));
   }
   if (owner_share_percent < 1 || owner_share_percent > 100) {
     return fail(ErrorCode::config, fmt::format("owner_share_percent is {}; allowed: 1 to 100", owner_share_percent));

@@ -243,6 +243,8 @@ TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
   // The owner has no objects left, so its whole share is available again.
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("a:{}", i), std::string(1000, 'z')));
   ASSERT_EQ(tier->stats().objects, 1'500U);
+  tier->clear();
+  for (int i = 0; i < 1'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("a:{}", i), std::string(1000, 'z')));
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("b:{}", i), std::string(1000, 'z')));
   const uint64_t before = tier->stats().share_evictions;
   for (int i = 0; i < 3'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("b:{}", 2'000 + i), std::string(1000, 'z')));
@@ -501,10 +503,12 @@ TEST(CaseE10, UnusualCapacitiesWorkOrAreRejectedWithTheFieldName) {
   EXPECT_EQ(MemoryTier::create({.max_object_bytes = uint64_t{5} << 30}).error().code, ErrorCode::config);
   EXPECT_EQ(MemoryTier::create({.shards = 3}).error().code, ErrorCode::config);
   EXPECT_EQ(MemoryTier::create({.shards = 512}).error().code, ErrorCode::config);
+  const auto max_shards = static_cast<uint32_t>((1 << 20) / (4 * page_bytes()));
+  EXPECT_EQ(MemoryTier::create({.capacity_bytes = 1 << 20, .shards = 2 * max_shards}).error().code, ErrorCode::config);
   EXPECT_EQ(MemoryTier::create({.clock = nullptr}).error().code, ErrorCode::config);
   for (const uint64_t capacity :
        {(uint64_t{1} << 20), (uint64_t{1} << 20) + 1, uint64_t{3'333'333}, uint64_t{7'777'777}}) {
-    for (const uint32_t shards : {0U, 1U, 64U}) {
+    for (const uint32_t shards : {0U, 1U, max_shards}) {
       auto tier = make_tier({.capacity_bytes = capacity, .shards = shards});
       for (int i = 0; i < 3000; ++i) {
         ASSERT_TRUE(put(*tier, fmt::format("k{}", i), std::string(i * 31 % 5000, 'v'))) << capacity << " " << shards;

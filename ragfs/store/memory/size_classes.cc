@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 
+#include "ragfs/store/memory/virtual_range.h"
+
 namespace ragfs {
 
 namespace {
@@ -22,9 +24,9 @@ SizeClasses::SizeClasses(size_t small_limit_bytes, size_t max_bytes) {
   }
   first_large_ = sizes_.size();
   size_t largest = sizes_.empty() ? 0 : sizes_.back();
-  // The large classes are powers of two of at least one 4 KiB page.
+  // The large classes are powers of two of at least one page.
   while (largest < max_bytes) {
-    largest = std::bit_ceil(std::max(largest + 1, size_t{4096}));
+    largest = std::bit_ceil(std::max(largest + 1, page_bytes()));
     sizes_.push_back(largest);
   }
   // There are at most 56 classes up to kDirectLimitBytes, so their indexes fit in a byte.

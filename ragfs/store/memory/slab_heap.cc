@@ -25,7 +25,7 @@ constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // huge pages start here
 size_t pick_slab_bytes(size_t budget_bytes) {
   const size_t fine = std::min(budget_bytes / kSlabsPerBudget, kHugePageBytes);
   const size_t coarse = std::min(budget_bytes / kMinSlabs, kSmallSlabBytes);
-  return std::bit_floor(std::max({fine, coarse, kPageBytes}));
+  return std::bit_floor(std::max({fine, coarse, page_bytes()}));
 }
 
 }  // namespace
@@ -66,7 +66,7 @@ Result<void> SlabHeap::initialize_classes() {
       continue;
     }
     // A large cell fills more than half of its span, and at least one page.
-    size_class.span_limit = static_cast<uint32_t>(budget_ / std::max(size_class.cell_bytes / 2, kPageBytes));
+    size_class.span_limit = static_cast<uint32_t>(budget_ / std::max(size_class.cell_bytes / 2, page_bytes()));
     size_class.span_limit += kSlabsInTransit;
     size_class.first_span = records;
     size_class.spans = std::make_unique<GrowingRange>(std::max(size_class.cell_bytes, kHugePageBytes));
@@ -125,8 +125,8 @@ void SlabHeap::release_pages(const SizeClass& size_class, uint32_t number, size_
     // Otherwise the kernel could make the pages resident again to form a huge page.
     slabs_.advise(offset / kHugePageBytes * kHugePageBytes, kHugePageBytes, PageSize::small);
   }
-  range_of(size_class).purge(offset + from_page * kPageBytes, pages * kPageBytes);
-  uncharge(pages * kPageBytes);
+  range_of(size_class).purge(offset + from_page * page_bytes(), pages * page_bytes());
+  uncharge(pages * page_bytes());
 }
 
 bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& released) {
@@ -141,7 +141,7 @@ bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& released) {
   }
   // The slab is on no list now, so the system calls need no lock.
   release_pages(size_class, number, 0, pages);
-  released += size_t{pages} * kPageBytes;
+  released += size_t{pages} * page_bytes();
   const SpinLockGuard guard(size_class.lock);
   slab(number).carved = 0;
   slab(number).free_cells = nullptr;
@@ -182,7 +182,7 @@ void SlabHeap::push(SizeClass& size_class, uint32_t number, uint8_t list) {
   size_class.heads[list] = number;
   if (list == kEmptyList) {
     size_class.empty_slabs.fetch_add(1, std::memory_order_relaxed);
-    empty_resident_.fetch_add(size_t{info.resident_pages} * kPageBytes, std::memory_order_relaxed);
+    empty_resident_.fetch_add(size_t{info.resident_pages} * page_bytes(), std::memory_order_relaxed);
   }
 }
 
@@ -197,7 +197,7 @@ void SlabHeap::unlist(SizeClass& size_class, uint32_t number) {
   if (info.next != kNone) slab(info.next).prev = info.prev;
   if (info.list == kEmptyList) {
     size_class.empty_slabs.fetch_sub(1, std::memory_order_relaxed);
-    empty_resident_.fetch_sub(size_t{info.resident_pages} * kPageBytes, std::memory_order_relaxed);
+    empty_resident_.fetch_sub(size_t{info.resident_pages} * page_bytes(), std::memory_order_relaxed);
   }
   info.list = kNoList;
 }
@@ -286,13 +286,13 @@ void* SlabHeap::allocate_small(SizeClass& size_class) {
   const SpinLockGuard guard(size_class.lock);
   Slab& info = slab(number);
   if (fresh) info = Slab{.list = kNoList};
-  info.resident_pages = static_cast<uint32_t>(slab_bytes_ / kPageBytes);
+  info.resident_pages = static_cast<uint32_t>(slab_bytes_ / page_bytes());
   push(size_class, number, kEmptyList);
   return take_small(size_class);
 }
 
 void* SlabHeap::allocate_large(SizeClass& size_class, size_t bytes) {
-  const auto pages = static_cast<uint32_t>((bytes + kPageBytes - 1) / kPageBytes);
+  const auto pages = static_cast<uint32_t>((bytes + page_bytes() - 1) / page_bytes());
   uint32_t number = kNone;
   uint32_t resident = 0;
   {
@@ -313,7 +313,7 @@ void* SlabHeap::allocate_large(SizeClass& size_class, size_t bytes) {
     resident = pages;
   }
   const size_t missing = pages - std::min(pages, resident);
-  const bool charged = charge_or_reclaim(missing * kPageBytes);
+  const bool charged = charge_or_reclaim(missing * page_bytes());
   const SpinLockGuard guard(size_class.lock);
   Slab& info = slab(number);
   if (!charged) {

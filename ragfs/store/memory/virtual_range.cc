@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstdint>
@@ -9,9 +10,11 @@
 
 namespace ragfs {
 
+size_t page_bytes() noexcept { return static_cast<size_t>(::getpagesize()); }
+
 Result<VirtualRange> VirtualRange::reserve(size_t bytes) {
   VirtualRange range;
-  range.reserved_ = (bytes + kPageBytes - 1) / kPageBytes * kPageBytes;
+  range.reserved_ = (bytes + page_bytes() - 1) / page_bytes() * page_bytes();
   range.mapped_ = range.reserved_ + kHugePageBytes;
   void* mapping = mmap(nullptr, range.mapped_, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (mapping == MAP_FAILED) {
@@ -45,7 +48,9 @@ VirtualRange::~VirtualRange() {
 }
 
 void VirtualRange::advise(size_t offset, size_t bytes, PageSize size) noexcept {
-  madvise(base_ + offset, bytes, size == PageSize::huge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
+  // With larger pages, a huge page has 32 or 512 MiB, and would exceed the memory budget.
+  const bool is_huge = size == PageSize::huge && page_bytes() == 4096;
+  madvise(base_ + offset, bytes, is_huge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
 }
 
 bool VirtualRange::commit(size_t offset, size_t bytes) noexcept {

@@ -13,11 +13,12 @@
 namespace ragfs {
 
 enum class PageSize : uint8_t {
-  small,  // always 4 KiB, so that only touched pages are resident
-  huge,   // 2 MiB, if transparent huge pages are available
+  small,  // page_bytes(), so that only touched pages are resident
+  huge,   // 2 MiB, if the system has transparent huge pages of that size
 };
 
-inline constexpr size_t kPageBytes = 4096;
+// The system's page size: 4 KiB, or on ARM64 also 16 or 64 KiB.
+size_t page_bytes() noexcept;
 inline constexpr size_t kHugePageBytes = size_t{2} << 20;
 
 class VirtualRange {
