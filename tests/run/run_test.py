@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from s3_servers import KEY, SECRET
 from support import BUILD, ROOT
 
 PROGRAM = BUILD / "ragfs"
@@ -165,6 +166,19 @@ def test_exit_stops_before_the_server(tmp_path):
     with Run("--exit", tmp_path) as run:
         assert (run.url(), run.wait()) == ("", 0)
         assert "% hits" in run.output, "the tour did not run"
+        assert re.findall(r'reads +"The deadline is (\w+)." from \w+ (\w+)', run.output) == [
+            ("Monday", "storage"), ("Monday", "cache"), ("Friday", "storage"), ("Friday", "cache")]
+
+
+@pytest.mark.integration
+def test_shows_the_requests_saved_on_s3(minio, monkeypatch):
+    for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
+        monkeypatch.setenv(f"AWS_{name}", value)
+    subprocess.run([PROGRAM, "--root", "s3://tree/run", "shell"], text=True, check=True,
+                   input="".join(f"write /{number}.md text\n" for number in range(20)))
+    with Run("--address=127.0.0.1:0", "s3://tree/run") as run:
+        assert get(run.url() + "/api/v1/files?path=/7.md") == b"text"
+        assert int(re.search(r"the cache saved (\d+)", run.output)[1]) >= 15, run.output  # the epoch is read too
 
 
 def test_rejects_invalid_arguments():

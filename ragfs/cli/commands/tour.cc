@@ -5,6 +5,7 @@
 #include <cmath>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/backend.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/progress.h"
@@ -30,6 +31,7 @@ struct Pass {
   int64_t elapsed_ns = 0;
   uint64_t hits = 0;
   uint64_t misses = 0;
+  uint64_t s3_requests = 0;
 };
 
 Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOptions& options) {
@@ -51,8 +53,19 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
   return inventory;
 }
 
+uint64_t count_s3_requests(const Instance& instance) {
+  double requests = 0;
+  for (const MountStatus& mount : instance.mounts()) {
+    for (const BackendMetric& metric : mount.backend->metrics()) {
+      if (metric.name == "ragfs_s3_requests_total") requests += metric.value;
+    }
+  }
+  return static_cast<uint64_t>(requests);
+}
+
 Pass read_every_file(Session& session, Instance& instance, const Inventory& inventory, std::string_view name) {
   const CacheReport before = instance.cache_report();
+  const uint64_t requests_before = count_s3_requests(instance);
   Progress progress(session.console(), fmt::format("{} pass: reading file", name), inventory.files.size());
   Pass pass;
   const Context context = session.context();
@@ -68,6 +81,7 @@ Pass read_every_file(Session& session, Instance& instance, const Inventory& inve
   const CacheReport after = instance.cache_report();
   pass.hits = after.hits - before.hits;
   pass.misses = after.misses - before.misses;
+  pass.s3_requests = count_s3_requests(instance) - requests_before;
   return pass;
 }
 
@@ -85,6 +99,14 @@ void print_pass(Console& console, std::string_view name, const Pass& pass) {
       format_bytes(static_cast<uint64_t>(static_cast<double>(pass.bytes) / seconds)), hit_rate_percent(pass)));
 }
 
+void print_requests(Console& console, const Pass& cold, const Pass& warm) {
+  if (cold.s3_requests == 0)
+    return console.line("           (from the backend, which may use the kernel's page cache)");
+  const uint64_t saved = cold.s3_requests - std::min(cold.s3_requests, warm.s3_requests);
+  console.line(fmt::format("requests   to S3: {} cold, {} warm; the cache saved {}", format_count(cold.s3_requests),
+                           format_count(warm.s3_requests), format_count(saved)));
+}
+
 Json pass_json(const Pass& pass) {
   return {{"files", pass.files},
           {"bytes", pass.bytes},
@@ -92,6 +114,7 @@ Json pass_json(const Pass& pass) {
           {"duration_ns", pass.elapsed_ns},
           {"hits", pass.hits},
           {"misses", pass.misses},
+          {"s3_requests", pass.s3_requests},
           {"hit_rate_percent", json_number(hit_rate_percent(pass))}};
 }
 
@@ -164,7 +187,7 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
       print_pass(console, "warm", warm);
       console.line(
           fmt::format("           the warm pass (from the cache) was {:.1f}x as fast as the cold pass", speedup));
-      console.line("           (from the backend, which may use the kernel's page cache)");
+      print_requests(console, cold, warm);
       print_cache(console, instance.cache_report());
       print_next_steps(session);
     }
