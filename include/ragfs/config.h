@@ -103,6 +103,12 @@ struct MountConfig {
   int64_t revalidate_ms = 60'000;        // revalidate entries of this age, for changes made outside RAGFS
   std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
 
+  // Storage that receives a copy of this mount in the background. Each element sets `name`, `type`, the section of that
+  // type and `encrypted`.
+  std::vector<MountConfig> backups;
+  std::string name;                     // of a backup
+  int64_t backup_compare_ms = 300'000;  // pause between two comparisons of the whole tree with a backup
+
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
   // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
@@ -280,6 +286,8 @@ struct CacheConfig {
   MooncakeSection mooncake;
   YuanrongSection yuanrong;
   DynamicSection dynamic;
+  // Whether the start waits for an engine's first connection, as it does in strict mode. Not a key of the file.
+  bool waits_for_engine = false;
 
   // These return the provider's override if it is set, else the value above, else the provider's default.
   int64_t effective_operation_timeout_ms() const;

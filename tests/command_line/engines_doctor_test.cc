@@ -41,7 +41,11 @@ TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure) {
 TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure) {
   engine_test::MooncakeCluster cluster;
   const std::string start = "mooncake: {python: '" + cluster.python() + "', global_segment_size: ";
-  const Outcome healthy = doctor("mooncake", start + "64MiB}");
+  // This host takes longer to start than a server waits for it.
+  dir_.write("slow", fmt::format("#!/bin/sh\nsleep 3\nexec '{}' \"$@\"\n", cluster.python()));
+  std::filesystem::permissions(dir_.file("slow"), std::filesystem::perms::owner_all);
+  const Outcome healthy =
+      doctor("mooncake", fmt::format("mooncake: {{python: '{}', global_segment_size: 64MiB}}", dir_.file("slow")));
   EXPECT_EQ(healthy.code, 0) << healthy.err;
   expect_output_contains(healthy, {"a value was stored and read back", "Mooncake client 0.3.13"});
   const Outcome without_memory = doctor("mooncake", start + "0}");
@@ -50,7 +54,8 @@ TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure) {
   cluster.kill();
   const Outcome unreachable = doctor("mooncake", start + "64MiB}");
   EXPECT_NE(unreachable.code, 0);
-  expect_output_contains(unreachable, {"FAIL  cache provider mooncake", "the engine has not responded yet"});
+  expect_output_contains(unreachable, {"FAIL  cache provider mooncake"});
+  EXPECT_FALSE(contains(unreachable.out, "has not responded yet")) << unreachable.out;
 }
 
 }  // namespace

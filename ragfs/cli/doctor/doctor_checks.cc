@@ -227,7 +227,8 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
   check_disks(instance, findings);
 }
 
-void check_new_instance(const Config& config, std::vector<Finding>& findings) {
+void check_new_instance(Config config, std::vector<Finding>& findings) {
+  config.cache.waits_for_engine = true;  // a slow engine is not a broken one
   const auto instance = Instance::open(config);
   if (!instance) return findings.push_back(failure_finding("start", instance.error()));
   check_instance(**instance, findings);

@@ -48,7 +48,7 @@ Result<void> EngineConfig::validate() const {
   if (auto ok = in_range("connect_timeout_ms", connect_timeout_ms, 1, 600'000); !ok) return ok;
   if (auto ok = in_range("first_pause_ms", first_pause_ms, 1, 60'000); !ok) return ok;
   if (auto ok = in_range("max_pause_ms", max_pause_ms, first_pause_ms, 600'000); !ok) return ok;
-  if (auto ok = in_range("start_wait_ms", start_wait_ms, 0, 60'000); !ok) return ok;
+  if (auto ok = in_range("start_wait_ms", start_wait_ms, 0, 660'000); !ok) return ok;
   return in_range("hang_ms", hang_ms, 1'000, 3'600'000);
 }
 

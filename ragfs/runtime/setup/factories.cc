@@ -231,15 +231,16 @@ Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, cons
   return feature::kRedis.missing();
 }
 
-Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config,
+Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config, const CacheConfig& cache,
                                                    const std::shared_ptr<Log>& log) {
   if (!config) return std::unexpected(config.error());
   if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
+  if (cache.waits_for_engine || cache.failure_mode == "strict") config->start_wait_ms += config->connect_timeout_ms;
   return engine::EngineProvider::create(*std::move(config));
 }
 
 Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
-  return open_engine(mooncake_engine(cache.mooncake, cache.state_dir), log);
+  return open_engine(mooncake_engine(cache.mooncake, cache.state_dir), cache, log);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
@@ -248,7 +249,7 @@ Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, c
   if (!token) return std::unexpected(token.error());
   auto key = read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
   if (!key) return std::unexpected(key.error());
-  return open_engine(yuanrong_engine(section, {*token, *key}), log);
+  return open_engine(yuanrong_engine(section, {*token, *key}), cache, log);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_dynamic(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
