@@ -16,7 +16,15 @@ set(integration
 
 # Too slow for the first two levels.
 set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)"
-         "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)")
+         "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
+         "^contract[.](Mooncake|Yuanrong)/ProviderLoad" "^contract[.]Yuanrong/ProviderCapabilities"
+         "^contract[.]RedisSentinelTls/Provider(Values|Capabilities|Load)"
+         "^engines[.](YuanrongClusterCoherence|Near/YuanrongCoherence[.](HostIsKilled|WorkerIsFull))"
+         "^engines[.]Near/MooncakeCoherence[.]SegmentOwnerIsKilledWithItsSsd"
+         "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing")
+
+# Slow pytest cases that repeat a case of a lower level on a second server.
+set(full_variants "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb|[.]hosts_that_share_an_engine[.]yuanrong")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
@@ -33,6 +41,9 @@ set(batched "^(cache|contract|coherence|fs)[.]" "^(s3|sql)[.]")
 set(core "^(cache|coherence|coordination|store)[.]")
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
+if(SANITIZE STREQUAL "thread")  # these run one thread at a time
+  string(APPEND not_core "|RandomScripts|ImplicitAncestors|MemoryTier[.](Resident|Sparse|Owner|AScan|BehavesLike)")
+endif()
 
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs
 # RTLD_DEEPBIND to keep its RE2 apart from ours, and AddressSanitizer forbids that flag.
@@ -84,6 +95,9 @@ foreach(program ${PROGRAMS})
         endif()
       endforeach()
     endforeach()
+    if(name MATCHES "RandomizedCoherence")  # as one batch, they would run long after all others
+      list(REMOVE_ITEM labels batched)
+    endif()
     if(name MATCHES "${not_core}")
       list(REMOVE_ITEM labels core)
     endif()
@@ -97,6 +111,9 @@ function(ragfs_pytest name node_id labels)
   if(NOT SANITIZE OR (SANITIZE STREQUAL "thread" AND "tsan" IN_LIST labels))
     add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
     set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
+    if(name MATCHES "${full_variants}")
+      list(APPEND labels full)
+    endif()
     ragfs_set_labels(${name} "${labels}")
   endif()
 endfunction()

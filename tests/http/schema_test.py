@@ -77,6 +77,7 @@ def create_files(server):
         server.request("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
 
 
+@pytest.mark.full
 def test_unmodified_document(server):
     document = fetch_document(server)
     assert document.get("openapi") == "3.1.0"
