@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "ragfs/clock.h"
+#include "ragfs/locks/leases/lock_wait.h"
 
 namespace ragfs {
 namespace {
@@ -53,7 +54,11 @@ PathLocks::State& PathLocks::state() {
 Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> requests, int64_t timeout_ms,
                                          bool make_parents) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  Result<PathLockTable::Held> queued = queue_.acquire(requests, deadline);
+  Result<PathLockTable::Held> queued = queue_.acquire(requests, Deadline::at_ns(0));
+  if (!queued && timeout_ms > 0) {
+    const LockWait waiting;
+    queued = queue_.acquire(requests, deadline);
+  }
   if (!queued) return std::unexpected(deadline.expired() ? lock_timeout_error(timeout_ms) : std::move(queued.error()));
   if (!config_.make_store && state_.load() == nullptr) return Guard{*std::move(queued), {}};
   auto granted = leases().hold(to_lease_requests(requests, make_parents), deadline.remaining_ns() / kNsPerMs);
@@ -76,8 +81,9 @@ Result<FileLeaseStore::Removal> PathLocks::begin_removal(PathView path) {
 FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive) {
   auto removal = begin_removal(path);
   if (!removal) return std::unexpected(std::move(removal.error()));
-  if (recursive) return tree.remove_all(ctx, path);
-  FlaggedResult<void> removed = tree.remove(ctx, path);
+  FlaggedResult<void> removed = recursive ? tree.remove_all(ctx, path) : tree.remove(ctx, path);
+  if (removed && recursive) removal->removed();
+  if (recursive) return removed;
   // A directory that contains only lock files counts as empty: delete those files and try again.
   if (removed || removed.error().code != ErrorCode::directory_not_empty || !removal->remove_lock_files()) {
     return removed;

@@ -91,6 +91,26 @@ class Scripts:
             return await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": kind}], timeout_s)
         return asyncio.run(wait())
 
+    def try_acquire(self, paths: list, kind: str, delay_s: float = 0.0) -> dict | None:
+        time.sleep(max(delay_s, 0))
+        with contextlib.suppress(self.conflict):
+            return self.client.pathlock_acquire_batch({}, [{"path": path, "kind": kind} for path in paths])
+        return None
+
+    def acquire_in_tasks(self, paths: list) -> list:
+        """Acquires and releases each path in its own task. Returns the indexes in the order of the grants."""
+        granted = []
+
+        async def lock(index, path):
+            lease = await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": "exact"}], TIMEOUT_S)
+            granted.append(index)
+            await asyncio.to_thread(self.client.pathlock_release, {}, lease)
+
+        async def lock_all():
+            await asyncio.gather(*(lock(*item) for item in enumerate(paths)))
+        asyncio.run(lock_all())
+        return granted
+
     def increment(self, counter: str, path: str, kind: str, rounds: int) -> None:
         for _ in range(rounds):
             lease = self.acquire(path, kind, TIMEOUT_S)

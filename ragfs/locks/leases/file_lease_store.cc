@@ -6,10 +6,10 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/base/thread_pool.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/leases/lock_steps.h"
 
 namespace ragfs {
 
@@ -18,7 +18,7 @@ using Update = LockFileIo::Update;
 
 // A lock file of this store. The leases and operations of one owner share it.
 struct FileLeaseStore::File {
-  File(const Target& target, std::string owner_id) : path(target.path), name(target.file), owner(std::move(owner_id)) {}
+  File(const LockTarget& target, std::string id) : path(target.path), name(target.file), owner(std::move(id)) {}
 
   const std::string path;  // the locked path
   const std::string name;
@@ -37,6 +37,7 @@ struct FileLeaseStore::File {
   uint32_t parked_references = 0;  // the part of `references` that waits for adoption
   uint32_t removals = 0;           // Removal objects that include it
   bool displaced = false;          // may be missing because this store removed or renamed its directory
+  bool deleted = false;            // displaced, and known to be missing
   FilePtr guard;                   // a sidecar that holds the lock while this file is displaced
 };
 
@@ -75,21 +76,7 @@ class FileLeaseStore::Exclusive {
 namespace {
 
 constexpr size_t kFilesPerRenewalThread = 8;
-
-// For a lease, a failure to create the lock file is reported with upstream's message. For the automatic lock of one
-// mutation (no lock_path), the backend's error is returned, because the mutation would have failed with it too.
-// Two errors are unchanged for a lease as well: `internal`, which LockFileIo uses for errors that already have
-// upstream's message, and `read_only`, so that the caller can recognize a read-only backend.
-Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
-  // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
-  if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
-  if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
-    return error;
-  }
-  if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
-  return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
-                                           file.substr(0, file.rfind('/')), error.text())};
-}
+constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of another process
 
 }  // namespace
 
@@ -97,96 +84,77 @@ FileLeaseStore::GrantKey FileLeaseStore::key_of(const LockRequest& request, cons
   return {owner, request.path, request.tree, request.lock_path};
 }
 
-Result<std::optional<LockConflict>> FileLeaseStore::probe(Requests& requests, const std::string& owner) {
+void FileLeaseStore::reset_hints(Requests& requests) const {
+  const MutexLock lock(mutex_);
   for (LockRequest& request : requests) {
-    // A lease's path may have been created or removed since the caller chose the lock file, so choose it again. A tree
-    // lease treats a missing path as a directory.
-    if (!request.lock_path.empty() && is_shared(request.path)) {
-      const auto kind = io_.kind_of(request.path, /*follow_link=*/true);
-      if (!kind) return std::unexpected(kind.error());
-      request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
-    }
-    const auto targets = targets_of(request);
-    if (!targets) return std::unexpected(targets.error());
-    if (auto found = find_conflict(*targets, owner); !found || *found) return found;
+    const std::string prefix = std::string(parent_of_locked(request.path)) + "/";
+    const auto at = files_.lower_bound({prefix, ""});
+    const File* const file = at != files_.end() && at->first.first.starts_with(prefix) ? at->second.get() : nullptr;
+    request.hints = {.has_parent = file != nullptr && !file->busy && !file->displaced && file->parked_references == 0};
   }
-  return std::nullopt;
 }
 
-Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const LockRequest& request) const {
-  std::vector<Target> targets;
-  if (is_shared(request.path)) {
-    std::string file = normalized_lock_path(request.lock_path);
-    if (file.empty()) {
-      // An automatic lock. Only a tree lock of an existing directory uses the file inside the directory. In the other
-      // cases that file would create a missing path, keep an empty directory from being removed, or be written through
-      // a symbolic link, so they use the sidecar.
-      const auto kind = request.tree ? io_.kind_of(request.path, /*follow_link=*/false) : std::optional<FileKind>();
-      if (!kind) return std::unexpected(kind.error());
-      file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
-    }
-    if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
-    // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
-    // and only LeaseManager's in-memory table holds the lock.
-    if (is_shared(file)) targets.push_back({request.path, std::move(file), request.tree, request.make_parents});
-  }
-  if (!request.tree) return targets;
-  // Another process may have mounted only the inner backend.
-  for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
-    targets.push_back({mount.path.text(), directory_lock_path(mount.path.text()), true});
-  }
-  return targets;
+LockOutcome FileLeaseStore::probe(Requests& requests, const std::string& owner) {
+  reset_hints(requests);
+  return planner_.probe(requests, owner);
 }
 
-Result<std::optional<LockConflict>> FileLeaseStore::find_conflict(const std::vector<Target>& targets,
-                                                                  const std::string& owner) {
-  for (const Target& target : targets) {
-    auto found = io_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
-    if (!found || *found) return found;
-  }
-  return std::nullopt;
+bool FileLeaseStore::skip_probe(Requests& requests) {
+  reset_hints(requests);
+  return planner_.guess(requests);
 }
 
-Result<std::optional<LockConflict>> FileLeaseStore::create_files(const LockRequest& request, const std::string& owner,
-                                                                 std::vector<Target>& created, References& references) {
-  const auto targets = targets_of(request);
-  if (!targets) return std::unexpected(targets.error());
-  for (const Target& target : *targets) {
-    auto file = attach(target, owner);
-    if (file && *file == nullptr) {
-      // The existing file may be stale, or already released.
-      if (auto found = find_conflict({target}, owner); !found || *found) return found;
-      file = attach(target, owner);
-    }
-    if (!file) return std::unexpected(creation_error(file.error(), request, target.file));
-    if (*file == nullptr) return LockConflict{target.file, "", target.tree};
-    created.push_back(target);
-    references.push_back({*file, target.tree});
+LockOutcome FileLeaseStore::create_and_confirm(const std::vector<LockTarget>& targets, const std::string& owner,
+                                               size_t threads, References& references) {
+  if (auto made = planner_.make_directories(targets, threads); !made) return std::unexpected(std::move(made.error()));
+  const auto create = [&](size_t i) -> LockOutcome {
+    if (references[i].file != nullptr) return std::nullopt;
+    const auto file = attach(targets[i], owner);
+    if (!file) return std::unexpected(LockPlanner::creation_error(file.error(), targets[i]));
+    if (*file == nullptr) return LockConflict{targets[i].file, "", targets[i].tree};
+    references[i] = {*file, targets[i].tree};
+    return std::nullopt;
+  };
+  LockOutcome outcome = run_until_conflict(targets.size(), threads, create);
+  // Two processes that create one batch in parallel may each get a part of it. So that not both fail, the one with the
+  // first file keeps trying while the other rolls back.
+  const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
+  for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
+    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // a file may be stale, or already released
+    if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create);
   }
-  return std::nullopt;
+  return is_free(outcome) ? planner_.confirm(targets, owner, threads) : outcome;
 }
 
-Result<std::optional<LockConflict>> FileLeaseStore::acquire(const Requests& requests, const std::string& owner) {
-  Result<std::optional<LockConflict>> outcome;
-  const auto is_free = [&] { return outcome && !*outcome; };
-  std::vector<Target> created;
-  std::vector<References> acquired(requests.size());
-  for (size_t i = 0; i < requests.size() && is_free(); ++i) {
-    outcome = create_files(requests[i], owner, created, acquired[i]);
+LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string& owner) {
+  std::vector<LockTarget> targets;
+  std::vector<size_t> request_of;  // for each target
+  for (size_t i = 0; i < requests.size(); ++i) {
+    const auto needed = planner_.targets_of(requests[i]);
+    if (!needed) return std::unexpected(needed.error());
+    targets.insert(targets.end(), needed->begin(), needed->end());
+    request_of.resize(targets.size(), i);
   }
-  if (is_free()) outcome = find_conflict(created, owner);  // the second search: finds a racing process
-  if (!is_free()) {
-    for (const References& references : acquired) {
-      for (const Reference& reference : references) detach(reference, /*parked=*/false);
-    }
+  const size_t threads = planner_.threads_for(requests);
+  const bool has_guesses = !requests.empty() && requests.front().hints.is_optimistic && requests.front().is_lease();
+  References references(targets.size());
+  const LockOutcome outcome = run_until_conflict(has_guesses ? 2 : 1, threads, [&](size_t step) {
+    const bool creates = step == 1 || !has_guesses;  // last, so that a wrong guess hides the errors that it causes
+    return creates ? create_and_confirm(targets, owner, threads, references) : planner_.check_guesses(requests);
+  });
+  if (!is_free(outcome)) {
+    std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
+    run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
     return outcome;
   }
+  std::vector<References> granted(requests.size());
+  for (size_t i = 0; i < references.size(); ++i) granted[request_of[i]].push_back(std::move(references[i]));
   const MutexLock lock(mutex_);
-  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(acquired[i]));
+  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(granted[i]));
   return outcome;
 }
 
-Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, const std::string& owner,
+Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target, const std::string& owner,
                                                        const LockToken* adopted) {
   FilePtr file;
   bool is_new = false;
@@ -250,20 +218,20 @@ void FileLeaseStore::detach(const Reference& reference, bool parked) {
     if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
     return;
   }
-  if (!file.invalid && !parked) (void)io_.remove(file.name, file.stored);
+  if (!file.invalid && !file.deleted && !parked) (void)io_.remove(file.name, file.stored);
   forget(file);
   drop_guard(file);
 }
 
 void FileLeaseStore::end_grants(const Requests& requests, const std::string& owner, bool parked) {
-  for (const LockRequest& request : requests) {
+  run_lock_steps(requests.size(), planner_.threads_for(requests), [&](size_t i) {
     References references;
     {
       const MutexLock lock(mutex_);
-      if (auto grant = grants_.extract(key_of(request, owner))) references = std::move(grant.mapped());
+      if (auto grant = grants_.extract(key_of(requests[i], owner))) references = std::move(grant.mapped());
     }
     for (const Reference& reference : references) detach(reference, parked);
-  }
+  });
 }
 
 void FileLeaseStore::release(const Requests& requests, const std::string& owner) {
@@ -275,8 +243,8 @@ void FileLeaseStore::stop_renewing(const Requests& requests, const std::string& 
 }
 
 Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found =
-      io_.find_conflict(path, /*tree=*/false, /*owner=*/{}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  const LockTarget target{.path = path};
+  const auto found = io_.find_at_or_above({&target, 1}, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
   if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
@@ -312,6 +280,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     file.displaced_renewal_ns = start_ns;
     return true;
   }
+  file.deleted = false;  // restore() may create it
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
   // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
   // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
@@ -333,8 +302,8 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (*held && had_gap) {
-    const auto found = io_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
-    held = found && !*found;  // a failed search cannot rule out a conflict, so the lock counts as lost
+    const LockTarget target{file.path, file.name, next.tree};
+    held = is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1));  // an error also loses the lock
     if (!*held) (void)io_.remove(file.name, file.stored);
   }
   if (*held) {
@@ -353,20 +322,14 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
     const MutexLock lock(mutex_);
     for (const auto& entry : files_) all.push_back(entry.second);
   }
-  std::atomic<size_t> next{0};
-  const auto renew_files = [&] {
-    for (size_t i = next++; i < all.size() && !stop; i = next++) {
-      const Exclusive exclusive(*this, *all[i]);
-      // The scope ends a wait for the backend's server. `stop` also ends the retries of LockFileIo::replace().
-      const InterruptScope scope([&] { return stop || all[i]->interrupt_renewal; });
-      (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
-    }
-  };
   // On remote storage each renewal waits for two round trips.
-  const size_t threads = std::min(all.size() / kFilesPerRenewalThread + 1, kMaxRenewalThreads);
-  ThreadPool helpers({.name = "ragfs-locks", .max_threads = threads - 1}, renew_files);
-  for (size_t i = 1; i < threads; ++i) (void)helpers.wake();  // without helpers, this thread renews all files
-  renew_files();
+  run_lock_steps(all.size(), std::min(all.size() / kFilesPerRenewalThread + 1, kMaxLockThreads), [&](size_t i) {
+    if (stop) return;
+    const Exclusive exclusive(*this, *all[i]);
+    // The scope ends a wait for the backend's server. `stop` also ends the retries of LockFileIo::replace().
+    const InterruptScope scope([&] { return stop || all[i]->interrupt_renewal; });
+    (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
+  });
 }
 
 FileLeaseStore::References FileLeaseStore::references_of(const Requests& requests, const std::string& owner) const {
@@ -383,27 +346,37 @@ FileLeaseStore::References FileLeaseStore::references_of(const Requests& request
   return all;
 }
 
-bool FileLeaseStore::renew(const Requests& requests, const std::string& owner) {
-  return std::ranges::all_of(references_of(requests, owner), [&](const Reference& reference) {
-    const Exclusive exclusive(*this, *reference.file);
-    return rewrite(*reference.file, reference.file->stored.owner).value_or(false);
+Result<bool> FileLeaseStore::all_files(const Requests& requests, const std::string& owner,
+                                       const std::function<Result<bool>(File&)>& test) {
+  const References references = references_of(requests, owner);
+  const auto lost = run_until_conflict(references.size(), planner_.threads_for(requests), [&](size_t i) -> LockOutcome {
+    const Result<bool> held = test(*references[i].file);
+    if (!held) return std::unexpected(held.error());
+    return *held ? std::nullopt : std::optional(LockConflict());
   });
+  return lost ? Result<bool>(!*lost) : std::unexpected(lost.error());
+}
+
+bool FileLeaseStore::renew(const Requests& requests, const std::string& owner) {
+  const auto renew_file = [&](File& file) {
+    const Exclusive exclusive(*this, file);
+    return rewrite(file, file.stored.owner);
+  };
+  return all_files(requests, owner, renew_file).value_or(false);
 }
 
 Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string& owner) {
-  for (const Reference& reference : references_of(requests, owner)) {
-    File& file = *reference.file;
+  return all_files(requests, owner, [&](File& file) -> Result<bool> {
     if (file.invalid) return false;
     const auto token = io_.read(file.name);
     if (!token) return std::unexpected(token.error());
     // Renews the token if less than half of its expiry time remains for the mutation.
     const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
                           Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2;
-    if (is_fresh) continue;
+    if (is_fresh) return true;
     const Exclusive exclusive(*this, file);
-    if (auto held = rewrite(file, file.stored.owner); !held || !*held) return held;
-  }
-  return true;
+    return rewrite(file, file.stored.owner);
+  });
 }
 
 int64_t FileLeaseStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {
@@ -426,13 +399,13 @@ int64_t FileLeaseStore::renewed_at_ns(const Requests& requests, const std::strin
 
 bool FileLeaseStore::park(const Requests& requests, const std::string& owner) {
   // `complete`: every lock has a renewed lock file, so the files alone exclude other owners (LeaseStore::park()).
-  bool complete = std::ranges::all_of(requests, [&](const LockRequest& request) { return is_shared(request.path); });
-  for (const Reference& reference : references_of(requests, owner)) {
-    File& file = *reference.file;
+  std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
+  (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);
-    complete = rewrite(file, owner).value_or(false) && !file.displaced && complete;
+    if (!rewrite(file, owner).value_or(false) || file.displaced) complete = false;
     ++file.parked_references;  // also after a failure, because the handoff proceeds and the lease is parked
-  }
+    return true;
+  });
   return complete;
 }
 
@@ -465,9 +438,9 @@ Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& 
   }
   request->tree = request->tree && (*primary)->tree;
   request->lock_path = lock_path;
-  const auto targets = targets_of(*request);
+  const auto targets = planner_.targets_of(*request);
   if (!targets) return std::unexpected(targets.error());
-  for (const Target& target : *targets) {
+  for (const LockTarget& target : *targets) {
     const auto token = target.file == name ? primary : io_.read(target.file);
     if (!token) return std::unexpected(token.error());
     if (!*token) return std::nullopt;
@@ -539,7 +512,7 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
     // This is the lock of the directory itself. Its guard is always a tree lock, which covers both kinds of lock.
-    const Target guard{file->path, sidecar_lock_path(file->path), true};
+    const LockTarget guard{file->path, sidecar_lock_path(file->path), true};
     // A process that competed for the lock may keep a file there until its second conflict search.
     for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {
       if (attempt == kMaxLockFileAttempts) {
@@ -557,7 +530,17 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
 FileLeaseStore::Removal::~Removal() {
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*store_, *file);
-    if (--file->removals == 0) (void)store_->rewrite(*file, file->stored.owner);
+    if (--file->removals == 0 && !file->deleted) (void)store_->rewrite(*file, file->stored.owner);
+  }
+}
+
+void FileLeaseStore::Removal::removed() {
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*store_, *file);
+    if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_object_prefix(dir_)) continue;
+    file->deleted = true;
+    file->displaced_renewal_ns = file->guard->confirmed_ns.load();
+    file->confirmed_ns = 0;
   }
 }
 

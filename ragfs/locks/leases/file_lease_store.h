@@ -5,7 +5,7 @@
 // and contents are upstream's (docs/internals/formats.md), so the two modules exclude each other.
 //
 // To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
-// If two processes race, at least one finds the other's file in its second search and removes its own.
+// lock_planner.h explains why that excludes other processes, and when the first search is omitted.
 // A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
 // grants. The grants of one owner share their lock files, which are therefore reference-counted.
 //
@@ -17,7 +17,7 @@
 //   mounted only that inner backend, and could not see a lock file outside it.
 // - A lease reports the names of its lock files to its holder, who needs them for a handoff. Its requests therefore
 //   carry the name in LockRequest::lock_path, and probe() updates it. An "automatic lock", which protects a single
-//   mutation, leaves that field empty, and targets_of() chooses the file.
+//   mutation, leaves that field empty, and LockPlanner chooses the file.
 //
 // A handoff passes a lease to another process without releasing it:
 // 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
@@ -31,6 +31,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -42,6 +43,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_file_io.h"
+#include "ragfs/locks/leases/lock_planner.h"
 
 namespace ragfs {
 
@@ -50,8 +52,6 @@ class FileLeaseStore final : public LeaseStore {
   using FilePtr = std::shared_ptr<File>;
 
  public:
-  static constexpr size_t kMaxRenewalThreads = 16;
-
   // See LockFileIo for the arguments.
   FileLeaseStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : io_(std::move(table), std::move(backends), expire_ms) {}
@@ -59,9 +59,10 @@ class FileLeaseStore final : public LeaseStore {
   // Whether a lock of `path` gets a lock file.
   bool is_shared(std::string_view path) const { return io_.is_shared(path); }
 
-  Result<std::optional<LockConflict>> probe(Requests& requests, const std::string& owner) override;
+  LockOutcome probe(Requests& requests, const std::string& owner) override;
+  bool skip_probe(Requests& requests) override;
   // Also returns the backend's error if the lock file cannot be created.
-  Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) override;
+  LockOutcome acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
@@ -88,6 +89,8 @@ class FileLeaseStore final : public LeaseStore {
 
     // Empties the directory if it contains only stale lock files and those of this store. Returns whether it did.
     bool remove_lock_files();
+    // Call this after the directory has been removed. It saves the search for the lock file that was inside.
+    void removed();
     // Removes the lock files that a rename has carried to `target`.
     void renamed_to(PathView target);
 
@@ -102,14 +105,6 @@ class FileLeaseStore final : public LeaseStore {
 
  private:
   class Exclusive;  // scoped lock of one File; unlike mutex_, it is held across I/O
-  // One lock file that a request needs.
-  struct Target {
-    std::string path;  // the locked path
-    std::string file;  // the path of the lock file
-    // As in LockRequest.
-    bool tree = false;
-    bool make_parents = true;
-  };
   // One use of a lock file. Its token is a tree lock while any reference has `tree` set.
   struct Reference {
     FilePtr file;
@@ -119,15 +114,15 @@ class FileLeaseStore final : public LeaseStore {
   using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
-  // Returns the lock file of the path, if it is shared, and for a tree lock those of the shared mounts below it.
-  Result<std::vector<Target>> targets_of(const LockRequest& request) const;
-  Result<std::optional<LockConflict>> find_conflict(const std::vector<Target>& targets, const std::string& owner);
-  // Appends the files of one request to `created` and `references`, up to the first conflict or error.
-  Result<std::optional<LockConflict>> create_files(const LockRequest& request, const std::string& owner,
-                                                   std::vector<Target>& created, References& references);
+  // Resets the hints of `requests` to what this store knows: a directory exists if it contains a held lock file.
+  void reset_hints(Requests& requests) const;
+  // Creates the files of `targets` and searches for conflicts. Sets an element of `references` for each file that it
+  // has attached, even if it fails.
+  LockOutcome create_and_confirm(const std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+                                 References& references);
   // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
   // Returns nullptr if the file belongs to another owner.
-  Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
+  Result<FilePtr> attach(const LockTarget& target, const std::string& owner, const LockToken* adopted = nullptr);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
   // Erases one grant per request and detaches its references.
@@ -135,6 +130,9 @@ class FileLeaseStore final : public LeaseStore {
   // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
   // files, so only the oldest grant is used.
   References references_of(const Requests& requests, const std::string& owner) const;
+  // Returns whether `test` is true for all those files. In an object store, the calls run in parallel.
+  Result<bool> all_files(const Requests& requests, const std::string& owner,
+                         const std::function<Result<bool>(File&)>& test);
   // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
   Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
                                                References& references);
@@ -152,6 +150,7 @@ class FileLeaseStore final : public LeaseStore {
   void forget(File& file);
 
   LockFileIo io_;
+  const LockPlanner planner_{io_};
   const std::string adopter_suffix_ = adopter_suffix();  // marks the tokens that this store has adopted
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy

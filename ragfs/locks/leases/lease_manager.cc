@@ -12,6 +12,7 @@
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_token.h"
+#include "ragfs/locks/leases/lock_wait.h"
 
 namespace ragfs {
 namespace {
@@ -19,11 +20,8 @@ namespace {
 // Bounds of the mean polling interval for locks that other processes hold.
 constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
-
-std::string_view parent_view(std::string_view path) {
-  const size_t slash = path.rfind('/');
-  return slash == 0 ? std::string_view("/") : path.substr(0, slash);
-}
+// While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
+constexpr int64_t kSharedPollIntervalMs = 2'000;
 
 // The lock file to name in a conflict. An automatic lock has no lock_path, so the name is derived from the locked path.
 std::string reported_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
@@ -113,7 +111,7 @@ std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, s
     }
   }
   for (std::string_view path = request.path; path != "/";) {
-    path = parent_view(path);
+    path = parent_of_locked(path);
     const auto above = held_.find(path);
     if (above == held_.end()) continue;
     for (const Entry& entry : above->second) {
@@ -193,11 +191,25 @@ LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, cons
   return ref;
 }
 
-Result<std::optional<LockConflict>> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests,
-                                                                     const std::string& owner) {
+LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std::string& owner, bool is_contended) {
+  {
+    const MutexLock lock(mutex_);
+    if (auto blocked = conflict(requests, owner)) return blocked;
+    if (store_ == nullptr) {
+      add(requests, owner);
+      return std::nullopt;
+    }
+  }
+  if (!is_contended && store_->skip_probe(requests)) {
+    if (LockOutcome found = take_tokens(requests, owner); !found || !*found) return found;
+  }
   // Probe before add(). While another process holds the lock, each poll would otherwise put the locks into held_ for
   // the duration of its I/O, and other threads would conflict with locks that are never granted.
-  if (auto found = store_->probe(requests, owner); !found || *found) return found;
+  const LockOutcome found = store_->probe(requests, owner);
+  return is_free(found) ? take_tokens(requests, owner) : found;
+}
+
+LockOutcome LeaseManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner) {
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
   {
     const MutexLock lock(mutex_);
@@ -213,39 +225,46 @@ Result<std::optional<LockConflict>> LeaseManager::try_acquire_tokens(std::vector
   return found;
 }
 
+// Of the threads that wait for one lock of another process, only the one that has put it into polled_ polls often. The
+// others follow when it stops. They would otherwise use up the connections that the rest of this process needs.
+LockOutcome LeaseManager::retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+                                      LockOutcome outcome, uint64_t seen) {
+  const LockWait waiting;
+  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
+  std::optional<std::string> polled;
+  for (;; outcome = attempt(requests, owner, /*is_contended=*/true)) {
+    const bool is_done = !outcome || !*outcome || deadline.expired() || is_interrupted();
+    const MutexLock lock(mutex_);
+    const bool is_remote = !is_done && store_ != nullptr && !conflict(requests, owner);
+    if (polled && (!is_remote || *polled != (*outcome)->lock_path)) {
+      polled_.erase(*polled);
+      polled.reset();
+      changed_.notify_all();
+    }
+    if (is_done) return outcome;
+    const std::string& lock_path = (*outcome)->lock_path;
+    if (is_remote && polled_.insert(lock_path).second) polled = lock_path;
+    const Deadline poll = polled ? Deadline::in_ns(backoff.next_ns()) : Deadline::in_ms(kSharedPollIntervalMs);
+    const Deadline retry = is_remote ? Deadline::earlier(deadline, poll) : deadline;
+    ++counts_.waiting;
+    do {
+      const bool may_be_free = polled ? changes_ != seen : !polled_.contains(lock_path);
+      if (is_remote ? may_be_free : !conflict(requests, owner)) break;
+    } while (wait_interruptibly(changed_, mutex_, retry) && !retry.expired());
+    --counts_.waiting;
+    seen = changes_;
+  }
+}
+
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);
-  while (true) {
-    uint64_t seen = 0;
-    {
-      const MutexLock lock(mutex_);
-      bool in_time = !deadline.expired();
-      while (const auto local = conflict(requests, owner)) {
-        if (!in_time) return std::unexpected(record_conflict(*local, timeout_ms));
-        ++counts_.waiting;
-        in_time = wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
-        --counts_.waiting;
-      }
-      if (store_ == nullptr) {
-        add(requests, owner);
-        return {};
-      }
-      seen = changes_;
-    }
-    const auto blocked = try_acquire_tokens(requests, owner);
-    if (!blocked) return std::unexpected(blocked.error());
-    if (!*blocked) return {};
-    const bool gives_up = deadline.expired() || is_interrupted();
-    const MutexLock lock(mutex_);
-    if (gives_up) return std::unexpected(record_conflict(**blocked, timeout_ms));
-    // Jitter separates two processes that made each other back off.
-    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns()));
-    ++counts_.waiting;
-    while (changes_ == seen && wait_interruptibly(changed_, mutex_, retry)) {
-    }
-    --counts_.waiting;
-  }
+  const uint64_t seen = store_ == nullptr ? 0 : changes();
+  LockOutcome outcome = attempt(requests, owner, /*is_contended=*/false);
+  if (outcome && *outcome && timeout_ms > 0) outcome = retry_until(deadline, requests, owner, outcome, seen);
+  if (!outcome) return std::unexpected(std::move(outcome.error()));
+  if (!*outcome) return {};
+  const MutexLock lock(mutex_);
+  return std::unexpected(record_conflict(**outcome, timeout_ms));
 }
 
 Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
@@ -266,21 +285,17 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
 }
 
 Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
-                                                          std::string_view owner_lease) {
+                                                          std::string_view owner_lease, bool is_contended) {
   std::vector<LockRequest> unique_requests = deduplicated(requests);
   Result<std::string> owner;
   {
     const MutexLock lock(mutex_);
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
-    if (conflict(unique_requests, *owner)) return std::optional<LeaseRef>();
-    if (store_ == nullptr) add(unique_requests, *owner);
   }
-  if (store_ != nullptr) {
-    const auto blocked = try_acquire_tokens(unique_requests, *owner);
-    if (!blocked) return std::unexpected(blocked.error());
-    if (*blocked) return std::optional<LeaseRef>();
-  }
+  const LockOutcome blocked = attempt(unique_requests, *owner, is_contended);
+  if (!blocked) return std::unexpected(blocked.error());
+  if (*blocked) return std::optional<LeaseRef>();
   return std::optional<LeaseRef>(open_lease(unique_requests, *owner));
 }
 

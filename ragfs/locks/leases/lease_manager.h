@@ -29,6 +29,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -84,7 +85,9 @@ class LeaseManager {
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLeases.
   Result<LeaseRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lease);
   // Like acquire(), but returns nothing on a conflict. The conflict is not counted, because the caller will retry.
-  Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease);
+  // `is_contended`: the previous attempt found a conflict.
+  Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease,
+                                              bool is_contended = false);
   // Whether another owner in this process holds a conflicting lock.
   bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease);
   // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
@@ -181,8 +184,13 @@ class LeaseManager {
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt to add the locks and take their tokens. Returns the conflict if that fails. Requires store_.
-  Result<std::optional<LockConflict>> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner);
+  // One attempt of obtain(). See try_acquire() for `is_contended`.
+  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner, bool is_contended);
+  // The part of an attempt that follows the probe. Requires store_.
+  LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
+  // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
+  LockOutcome retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+                          LockOutcome outcome, uint64_t seen);
   // Starts the renewal thread unless it is running or stopped. Errors: would_block.
   Result<void> start_renewal();
   Deadline next_renewal() const;
@@ -221,6 +229,7 @@ class LeaseManager {
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, std::vector<Entry>, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path
   std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
+  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);  // see retry_until(); at most one lock path per waiter
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
   PeriodicTask renewal_{"ragfs-locks", [this] { return renew_all(); }};

@@ -28,12 +28,13 @@ class LeaseStore {
   // lock with it, because for acquire() it must first add the locks to its table, where they block other threads.
   // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
   // locked path is currently a directory (lock_names.h). Errors: as acquire().
-  virtual Result<std::optional<LockConflict>> probe(Requests& /*requests*/, const std::string& /*owner*/) {
-    return std::nullopt;
-  }
+  virtual LockOutcome probe(Requests& /*requests*/, const std::string& /*owner*/) { return std::nullopt; }
+  // Replaces probe() if the locks are probably free, and does no I/O. Returns false if the store needs probe(). The
+  // following acquire() may report a conflict that does not exist, so it must then be repeated after a probe().
+  virtual bool skip_probe(Requests& /*requests*/) { return false; }
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
-  virtual Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) = 0;
+  virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
   virtual void release(const Requests& requests, const std::string& owner) = 0;
   // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens

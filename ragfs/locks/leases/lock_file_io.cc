@@ -13,6 +13,7 @@
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/leases/lock_steps.h"
 
 namespace ragfs {
 namespace {
@@ -24,6 +25,8 @@ constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
 constexpr size_t kMaxAbandonedTokens = 4'096;
+// The default of S3Config::max_parallel. A larger batch would take several round trips.
+constexpr size_t kLockFilesPerBatch = 16;
 
 std::unexpected<Error> lock_io_error(const Error& error) {
   // The caller can correct missing permissions or a read-only file system, so these errors keep their code.
@@ -83,6 +86,47 @@ Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
   return names;
 }
 
+bool LockFileIo::is_in_object_store(std::string_view path) const {
+  const auto location = locate(path);
+  return location && location->backend->traits().object_store;
+}
+
+bool LockFileIo::is_object_prefix(std::string_view path) const {
+  const auto location = locate(path);
+  return location && location->backend->traits().object_store && !location->within().is_root();
+}
+
+bool LockFileIo::is_known_directory(std::string_view path) const {
+  const auto location = locate(path);
+  if (!location || !location->backend->traits().object_store) return false;
+  if (location->within().is_root()) return true;
+  const std::optional<FileInfo> info = location->writer().try_stat(Context(), location->within());
+  return info && info->is_dir();
+}
+
+bool LockFileIo::is_directory(std::string_view path) const {
+  const auto location = locate(path);
+  if (!location) return false;
+  const Result<FileInfo> info = location->writer().stat(Context(), location->within());
+  return info && info->is_dir();
+}
+
+bool LockFileIo::has_user_entries(std::string_view dir) const {
+  const auto location = locate(dir);
+  if (!location) return false;
+  Context ctx;
+  ctx.max_listing_entries = 100;  // ends the listing of a large directory after its first page
+  const auto entries = location->backend->read_internal_dir(ctx, location->within());
+  if (!entries) return entries.error().code == ErrorCode::too_large;
+  return !std::ranges::all_of(*entries, is_lock_file_name, &FileInfo::name);
+}
+
+bool LockFileIo::is_link(std::string_view path) const {
+  const auto location = locate(path);
+  return location && location->backend->traits().symlinks &&
+         kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
+}
+
 // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
 // other's new token. A conditional write first selects the one process that may delete.
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
@@ -107,8 +151,8 @@ bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
   return at != abandoned_.end() && token.time_ns <= at->second;
 }
 
-Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, const Result<Bytes>& content,
-                                                      bool trees_only, std::string_view owner, StaleTokens stale) {
+LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content, bool trees_only,
+                              std::string_view owner, StaleTokens stale) {
   if (!content) {
     if (is_absence(content.error().code) || content.error().code == ErrorCode::is_a_directory) return std::nullopt;
     return lock_io_error(content.error());
@@ -142,13 +186,23 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
   return conflict;
 }
 
-// Reads consecutive candidates of one mount in one batch, which is one round trip on S3 and SQL.
-Result<std::optional<LockConflict>> LockFileIo::check_all(const std::vector<Candidate>& candidates,
-                                                          std::string_view owner, StaleTokens stale) {
-  std::vector<std::pair<Location, bool>> files;
+LockOutcome LockFileIo::check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
+  if (candidates.size() <= kLockFilesPerBatch || !is_in_object_store(candidates.front().file)) {
+    return check_batch(candidates, owner, stale);
+  }
+  const size_t batches = (candidates.size() + kLockFilesPerBatch - 1) / kLockFilesPerBatch;
+  return run_until_conflict(batches, kMaxLockThreads, [&](size_t i) {
+    const std::span<const Candidate> rest = candidates.subspan(i * kLockFilesPerBatch);
+    return check_batch(rest.first(std::min(rest.size(), kLockFilesPerBatch)), owner, stale);
+  });
+}
+
+// Reads consecutive candidates of one mount in one call, which is one round trip on S3 and SQL.
+LockOutcome LockFileIo::check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
+  std::vector<std::pair<Location, const Candidate*>> files;
   files.reserve(candidates.size());
   for (const Candidate& candidate : candidates) {
-    if (auto location = locate(candidate.file)) files.emplace_back(*std::move(location), candidate.trees_only);
+    if (auto location = locate(candidate.file)) files.emplace_back(*std::move(location), &candidate);
   }
   for (size_t next = 0; next < files.size();) {
     const std::shared_ptr<FileSystem> backend = files[next].first.backend;
@@ -157,9 +211,13 @@ Result<std::optional<LockConflict>> LockFileIo::check_all(const std::vector<Cand
       paths.push_back(files[i].first.within());
     }
     for (const Result<Bytes>& content : backend->read_many(Context(), paths)) {
-      const auto& [file, trees_only] = files[next++];
-      auto found = check(file, content, trees_only, owner, stale);
-      if (!found || *found) return found;
+      const auto& [file, candidate] = files[next++];
+      LockOutcome found = check(file, content, candidate->trees_only, owner, stale);
+      // A link that loops or leaves the mount has no lock file inside it, and it must remain removable.
+      const std::string_view dir = parent_of_locked(candidate->file);
+      if (!found && !candidate->trees_only && candidate->file == directory_lock_path(dir) && is_link(dir)) continue;
+      if (!is_free(found)) return found;
+      if (candidate->must_exist && !content) return LockConflict{candidate->file, "", false};
     }
   }
   return std::nullopt;
@@ -202,38 +260,41 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   return found;
 }
 
-Result<std::optional<LockConflict>> LockFileIo::find_conflict(const std::string& path, bool tree,
-                                                              std::string_view owner, StaleTokens stale) {
-  // A directory's lock file is inside it. Before the directory is removed, the holder creates a second file beside it
-  // (the sidecar). The inner file is read first: if it is already gone, the sidecar exists, so the lock is not missed.
+LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, std::string_view owner,
+                                         StaleTokens stale) {
   std::vector<Candidate> candidates;
-  for (PathView at = PathView::from_normal(path);; at = at.parent()) {
-    const bool is_ancestor = at.text() != path;
-    candidates.push_back({directory_lock_path(at.text()), is_ancestor});
-    if (at.is_root()) break;
-    candidates.push_back({sidecar_lock_path(at.text()), is_ancestor});
+  std::map<std::string_view, size_t> first_candidates;  // of each path
+  for (const LockTarget& target : targets) {
+    for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
+         at = parent_of_locked(at)) {
+      // Before a directory is removed, its holder creates a second lock file beside it (the sidecar). The inner file is
+      // read first: if it is already gone, the sidecar exists, so the lock is not missed.
+      candidates.push_back({directory_lock_path(at), /*trees_only=*/true});
+      if (at != "/") candidates.push_back({sidecar_lock_path(at), /*trees_only=*/true});
+    }
+    for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
+      own.trees_only = false;
+      if (own.file == target.file) own.must_exist = target.must_exist;
+    }
   }
-  auto found = check_all(candidates, owner, stale);
-  // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
-  const auto is_link = [&] {
-    const auto location = locate(path);
-    return location && location->backend->traits().symlinks &&
-           kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
-  };
-  if (!found && is_link()) {
-    candidates.erase(candidates.begin());
-    return check_all(candidates, owner, stale);
+  // Files outside the shared mounts would take up places in the batches.
+  if (candidates.size() > kLockFilesPerBatch) {
+    std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
   }
-  if (!found || *found || !tree) return found;
-  const auto below = lock_files_below(path);
-  if (below) return check_all(*below, owner, stale);
-  if (is_link()) return std::nullopt;
-  return std::unexpected(below.error());
+  return check_all(candidates, owner, stale);
+}
+
+LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owner) {
+  auto below = lock_files_below(dir);
+  if (!below && is_link(dir)) return std::nullopt;  // as in check_batch()
+  if (!below) return std::unexpected(below.error());
+  std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
+  return check_all(*below, owner, StaleTokens::remove);
 }
 
 bool LockFileIo::remove_if_stale(const std::string& file) {
-  const auto found = check_all({{file, false}}, {}, StaleTokens::remove);
-  return found && !*found;
+  const Candidate candidate{file};
+  return is_free(check_batch({&candidate, 1}, {}, StaleTokens::remove));
 }
 
 Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const {
@@ -246,16 +307,19 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   return *std::move(token);
 }
 
+Result<void> LockFileIo::make_markers(const std::string& file) const {
+  const auto location = locate(file);
+  if (!location || is_reserved_path(location->within().parent())) return {};  // create() reports these
+  return make_marker_parents(location->writer(), Context(), location->within());
+}
+
 Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) {
   const auto location = locate(file);
   if (!location) return fail(ErrorCode::mount_point_not_found, file);
   if (is_reserved_path(location->within().parent())) return fail_reserved(location->path.view().parent());
   const Context ctx;
-  // An object store accepts a write below a missing directory, so its parents are created beforehand
-  // (lock_directories.h). Other backends reject the write, and the loop then creates the parents.
-  if (make_parents) {
-    if (auto created = make_marker_parents(location->writer(), ctx, location->within()); !created) return created;
-  }
+  // An object store accepts a write below a missing directory, so it needs make_markers() beforehand. Other backends
+  // reject the write, and the loop then creates the parents.
   for (int attempt = 1;; ++attempt) {
     const auto written =
         location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);

@@ -17,6 +17,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -28,6 +29,19 @@
 #include "ragfs/locks/leases/lock_token.h"
 
 namespace ragfs {
+
+// One lock file that a LockRequest needs.
+struct LockTarget {
+  std::string path;  // the locked path
+  std::string file;  // the path of the lock file
+  // As in LockRequest.
+  bool tree = false;
+  bool make_parents = true;
+  bool has_directory = false;  // the directory of `file` is known to exist
+  bool of_lease = false;
+  // A search counts the absence of `file` as a conflict: the holder of a tree lock may have removed it with its tree.
+  bool must_exist = false;
+};
 
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
 class LockFileIo {
@@ -45,18 +59,26 @@ class LockFileIo {
 
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
+  bool is_in_object_store(std::string_view path) const;
+  // Likewise, but false for the mount's root. Only such a directory is certain to vanish with all its lock files.
+  bool is_object_prefix(std::string_view path) const;
   // The shared mounts strictly below `path`.
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
+  // These three are for object stores, and return false if in doubt. The first asks only the cache and does no I/O. The
+  // second fills the cache. The third asks the backend whether `dir` contains anything but lock files.
+  bool is_known_directory(std::string_view path) const;
+  bool is_directory(std::string_view path) const;
+  bool has_user_entries(std::string_view dir) const;
 
-  // Returns another owner's lock that conflicts with locking `path`: any lock of `path` itself, or a tree lock of an
-  // ancestor. If `tree` requests a tree lock, any lock below `path` conflicts too. Does not descend into other mounts.
+  // Returns another owner's lock of a target's path, or its tree lock of an ancestor. Reads each file once.
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
-  Result<std::optional<LockConflict>> find_conflict(const std::string& path, bool tree, std::string_view owner,
-                                                    StaleTokens stale);
+  LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
+  // Likewise for a lock strictly below `dir`. Removes stale tokens. Does not descend into other mounts.
+  LockOutcome find_below(const std::string& dir, std::string_view owner);
   // Removes a lock file if it is stale. Returns whether the file is gone.
   bool remove_if_stale(const std::string& file);
   uint64_t stale_removed() const { return stale_removed_; }
@@ -64,6 +86,8 @@ class LockFileIo {
 
   // Returns nothing if the file is missing or contains no token.
   Result<std::optional<LockToken>> read(const std::string& file) const;
+  // Calls make_marker_parents() for the lock file `file`.
+  Result<void> make_markers(const std::string& file) const;
   // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
   Result<void> create(const std::string& file, const LockToken& token, bool make_parents);
   // Replaces the token `stored` by `next` with a compare-and-swap, and updates `stored`.
@@ -92,16 +116,18 @@ class LockFileIo {
   struct Candidate {
     std::string file;
     bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
+    bool must_exist = false;  // see LockTarget
   };
 
   // Returns nullopt if `path` is invalid or not in a shared mount.
   std::optional<Location> locate(std::string_view path) const;
-  // Reads the candidates in order and returns the first conflict.
-  Result<std::optional<LockConflict>> check_all(const std::vector<Candidate>& candidates, std::string_view owner,
-                                                StaleTokens stale);
+  bool is_link(std::string_view path) const;
+  // Reads the candidates and returns the first conflict.
+  LockOutcome check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
+  LockOutcome check_batch(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale);
   // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
-  Result<std::optional<LockConflict>> check(const Location& file, const Result<Bytes>& content, bool trees_only,
-                                            std::string_view owner, StaleTokens stale);
+  LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
+                    StaleTokens stale);
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
   // First replaces `text` with a temporary token, so that only one process deletes. `tree` is the kind of that token.

@@ -15,6 +15,10 @@ bool is_descendant(std::string_view path, std::string_view dir) {
   return path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/';
 }
 
+std::string_view parent_of_locked(std::string_view path) {
+  return path.substr(0, std::max<size_t>(path.rfind('/'), 1));
+}
+
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
   std::ranges::sort(requests, [](const LockRequest& a, const LockRequest& b) {
     if (a.path.size() != b.path.size()) return a.path.size() < b.path.size();

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -11,11 +12,21 @@
 
 namespace ragfs {
 
+// What the first step of an attempt has learned about a path, so that the later steps need not ask the backend again.
+struct LockHints {
+  std::optional<bool> is_directory;
+  bool has_parent = false;     // the parent directory is known to exist
+  bool is_optimistic = false;  // there was no search for conflicts, and `is_directory` is a guess
+};
+
 struct LockRequest {
   std::string path;
   bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
   std::string lock_path;     // name of a lease's lock file; "" for an automatic lock (file_lease_store.h)
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
+  LockHints hints = {};      // set by the LeaseStore
+
+  bool is_lease() const { return !lock_path.empty(); }
 };
 
 // Describes the existing lock that prevents a request from being granted.
@@ -24,6 +35,10 @@ struct LockConflict {
   std::string owner;  // "" if unknown
   bool tree = false;
 };
+
+// The result of an attempt or of a search: no conflict, a conflict, or an error.
+using LockOutcome = Result<std::optional<LockConflict>>;
+inline bool is_free(const LockOutcome& outcome) { return outcome && !*outcome; }
 
 // Identifies a lease that its holder has handed off, so that another thread or process can take it over ("adopt" it).
 // Comes from the caller, so every field must be verified.
@@ -41,6 +56,8 @@ struct LockHandoff {
 Error lock_timeout_error(int64_t timeout_ms);
 // Whether `path` is strictly below `dir`.
 bool is_descendant(std::string_view path, std::string_view dir);
+// Returns the parent of the normalized `path`, or "/" for "/".
+std::string_view parent_of_locked(std::string_view path);
 // Keeps one request per path, preferring a tree lock, and sorts by path length and then by path. Every caller thus
 // gets the same order, with ancestors before their descendants.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);

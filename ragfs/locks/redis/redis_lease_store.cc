@@ -195,8 +195,7 @@ Result<RespValue> RedisLeaseStore::run(const redis::RedisScript& script, const s
   return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + reply.error().text());
 }
 
-Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const Requests& requests, const std::string& owner,
-                                                                 std::string_view mode) {
+LockOutcome RedisLeaseStore::run_acquire(const Requests& requests, const std::string& owner, std::string_view mode) {
   std::vector<std::string> paths = {"/"};
   std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(mode)};
   for (const LockRequest& request : requests) {
@@ -212,7 +211,7 @@ Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const Requests&
   return std::optional(conflict_in(*reply));
 }
 
-Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const Requests& requests, const std::string& owner) {
+LockOutcome RedisLeaseStore::acquire(const Requests& requests, const std::string& owner) {
   if (std::ranges::any_of(requests, spans_hashes)) {
     return fail(ErrorCode::invalid_argument,
                 "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");

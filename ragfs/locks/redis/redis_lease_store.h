@@ -38,7 +38,7 @@ class RedisLeaseStore final : public LeaseStore {
   RedisLeaseStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
 
   // Errors also: invalid_argument for a tree that spans hashes.
-  Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) override;
+  LockOutcome acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override { return stale_removed_; }
@@ -74,8 +74,7 @@ class RedisLeaseStore final : public LeaseStore {
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
   // `mode` is "acquire", "query", "query_all" or "check"; see kAcquireScript.
-  Result<std::optional<LockConflict>> run_acquire(const Requests& requests, const std::string& owner,
-                                                  std::string_view mode);
+  LockOutcome run_acquire(const Requests& requests, const std::string& owner, std::string_view mode);
   // Returns the locks of the handoff's tokens. `mode` is "adopt" or "query"; see kAdoptScript.
   Result<std::optional<Requests>> run_adopt(const LockHandoff& handoff, std::string_view mode);
   // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".

@@ -1,0 +1,176 @@
+#include "ragfs/locks/leases/lock_planner.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/leases/lock_steps.h"
+
+namespace ragfs {
+
+size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
+  const auto is_slow = [&](const LockRequest& request) { return io_.is_in_object_store(request.path); };
+  return std::ranges::any_of(requests, is_slow) ? kMaxLockThreads : 1;
+}
+
+bool LockPlanner::guess(std::span<LockRequest> requests) const {
+  for (LockRequest& request : requests) {
+    if (request.tree || !io_.is_in_object_store(request.path)) return false;
+    // The cache knows no directory that a process of its log is removing or moving. That matters, because the creation
+    // of a lock file would wait for such a mutation instead of failing at once.
+    const bool is_inside = request.is_lease() && io_.is_known_directory(request.path);
+    if (!is_inside && !request.hints.has_parent && !io_.is_known_directory(parent_of_locked(request.path)))
+      return false;
+    request.hints = {.is_directory = is_inside, .has_parent = true, .is_optimistic = true};
+    if (request.is_lease()) request.lock_path = lease_lock_path(request.path, is_inside);
+  }
+  return true;
+}
+
+LockOutcome LockPlanner::check_guesses(std::span<const LockRequest> requests) const {
+  return run_until_conflict(requests.size(), kMaxLockThreads, [&](size_t i) -> LockOutcome {
+    const LockRequest& request = requests[i];
+    if (*request.hints.is_directory) {
+      // If another program has removed the directory, our lock file makes it reappear. Only other entries are proof.
+      if (io_.has_user_entries(request.path)) return std::nullopt;
+    } else {
+      const auto kind = io_.kind_of(request.path, /*follow_link=*/true);
+      if (!kind) return std::unexpected(kind.error());
+      if (*kind != FileKind::directory) return std::nullopt;
+    }
+    return LockConflict{request.lock_path, "", false};
+  });
+}
+
+LockOutcome LockPlanner::choose_file(LockRequest& request) const {
+  if ((!request.is_lease() && !request.tree) || !io_.is_shared(request.path)) return std::nullopt;
+  const auto kind = io_.kind_of(request.path, /*follow_link=*/request.is_lease());
+  if (!kind) return std::unexpected(kind.error());
+  const bool is_directory = *kind == FileKind::directory;
+  request.hints.is_directory = is_directory;
+  request.hints.has_parent = request.hints.has_parent || kind->has_value();
+  // A tree lease treats a missing path as a directory.
+  if (request.is_lease()) request.lock_path = lease_lock_path(request.path, *kind ? is_directory : request.tree);
+  return std::nullopt;
+}
+
+LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
+  std::vector<LockTarget> locked;            // without files, which are not chosen yet
+  std::vector<std::string> trees;            // to search below
+  std::map<std::string_view, bool> parents;  // whether each exists
+  std::vector<std::function<LockOutcome()>> steps;
+  for (LockRequest& request : requests) {
+    steps.emplace_back([this, &request] { return choose_file(request); });
+    if (io_.is_shared(request.path)) locked.push_back({.path = request.path});
+    add_mounts_below(request, locked);
+    if (!request.tree && request.make_parents && !request.hints.has_parent && io_.is_in_object_store(request.path)) {
+      parents.emplace(parent_of_locked(request.path), false);
+    }
+  }
+  steps.emplace_back([&] { return io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove); });
+  for (auto& parent : parents) {
+    steps.emplace_back([this, &parent] {
+      parent.second = io_.is_directory(parent.first);
+      return LockOutcome();
+    });
+  }
+  const size_t threads = threads_for(requests);
+  LockOutcome found = run_until_conflict(steps.size(), threads, [&](size_t i) { return steps[i](); });
+  if (!is_free(found)) return found;
+
+  for (LockRequest& request : requests) {
+    if (parents[parent_of_locked(request.path)]) request.hints.has_parent = true;
+    if (request.tree && request.hints.is_directory == true) trees.push_back(request.path);
+  }
+  for (const LockTarget& mount : locked) {
+    if (mount.tree) trees.push_back(mount.path);
+  }
+  return run_until_conflict(trees.size(), threads, [&](size_t i) { return io_.find_below(trees[i], owner); });
+}
+
+// Another process may have mounted only the inner backend.
+void LockPlanner::add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const {
+  if (!request.tree) return;
+  for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
+    targets.push_back({.path = mount.path.text(),
+                       .file = directory_lock_path(mount.path.text()),
+                       .tree = true,
+                       .has_directory = true,
+                       .of_lease = request.is_lease()});
+  }
+}
+
+Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& request) const {
+  std::vector<LockTarget> targets;
+  if (io_.is_shared(request.path)) {
+    LockRequest chosen = request;
+    if (!request.is_lease() && !request.hints.is_directory) {
+      if (const LockOutcome looked_up = choose_file(chosen); !looked_up) return std::unexpected(looked_up.error());
+    }
+    const bool is_directory = chosen.hints.is_directory == true;
+    const std::string inner = directory_lock_path(request.path);
+    std::string file = normalized_lock_path(request.lock_path);
+    // Among automatic locks, only a tree lock of an existing directory uses the file inside the directory. In the other
+    // cases that file would create a missing path, keep an empty directory from being removed, or be written through a
+    // symbolic link, so they use the sidecar.
+    if (file.empty()) file = request.tree && is_directory ? inner : sidecar_lock_path(request.path);
+    if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
+    // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
+    // and only LeaseManager's in-memory table holds the lock.
+    if (io_.is_shared(file)) {
+      targets.push_back({.path = request.path,
+                         .file = file,
+                         .tree = request.tree,
+                         .make_parents = request.make_parents,
+                         .has_directory = file == inner ? is_directory : chosen.hints.has_parent,
+                         .of_lease = request.is_lease(),
+                         .must_exist = request.hints.is_optimistic});
+    }
+  }
+  add_mounts_below(request, targets);
+  return targets;
+}
+
+Result<void> LockPlanner::make_directories(std::span<const LockTarget> targets, size_t threads) const {
+  std::set<std::string_view> directories;
+  std::vector<const LockTarget*> distinct;
+  for (const LockTarget& target : targets) {
+    if (!target.make_parents || target.has_directory) continue;
+    if (directories.insert(parent_of_locked(target.file)).second) distinct.push_back(&target);
+  }
+  const LockOutcome outcome = run_until_conflict(distinct.size(), threads, [&](size_t i) -> LockOutcome {
+    const Result<void> made = io_.make_markers(distinct[i]->file);
+    if (!made) return std::unexpected(creation_error(made.error(), *distinct[i]));
+    return std::nullopt;
+  });
+  if (!outcome) return std::unexpected(outcome.error());
+  return {};
+}
+
+LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads) const {
+  std::vector<const LockTarget*> trees;
+  for (const LockTarget& target : targets) {
+    if (target.tree) trees.push_back(&target);
+  }
+  return run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
+    return i == 0 ? io_.find_at_or_above(targets, owner, LockFileIo::StaleTokens::remove)
+                  : io_.find_below(trees[i - 1]->path, owner);
+  });
+}
+
+// For a lease, the error has upstream's message. For an automatic lock, it is the backend's error, because the mutation
+// would have failed with it too. Two errors are unchanged for a lease as well: `internal`, which already has upstream's
+// message, and `read_only`, so that the caller can recognize a read-only backend.
+Error LockPlanner::creation_error(const Error& error, const LockTarget& target) {
+  // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
+  if (!target.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
+  if (!target.of_lease || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) return error;
+  if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
+  return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
+                                           target.file.substr(0, target.file.rfind('/')), error.text())};
+}
+
+}  // namespace ragfs

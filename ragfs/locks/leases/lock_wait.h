@@ -1,0 +1,43 @@
+// LockWait: tells the owner of a thread that the thread waits for a path lock.
+//
+// A server uses this to run other requests meanwhile. Otherwise the waiters of one lock could occupy all its threads.
+// Thread-safety: both objects stay on their thread.
+#pragma once
+
+#include <functional>
+#include <utility>
+
+namespace ragfs {
+
+// Exists for the duration of one wait. Waits do not nest. Create and destroy it with no mutex held.
+class LockWait {
+ public:
+  // While it exists, calls `on_wait(true)` before each wait of this thread, and `on_wait(false)` after it.
+  class Observer {
+   public:
+    explicit Observer(std::function<void(bool)> on_wait)
+        : on_wait_(std::move(on_wait)), outer_(std::exchange(observer_, this)) {}
+    ~Observer() { observer_ = outer_; }
+    Observer(const Observer&) = delete;
+    Observer& operator=(const Observer&) = delete;
+
+   private:
+    friend class LockWait;
+    const std::function<void(bool)> on_wait_;
+    Observer* const outer_;
+  };
+
+  LockWait() {
+    if (observer_ != nullptr) observer_->on_wait_(true);
+  }
+  ~LockWait() {
+    if (observer_ != nullptr) observer_->on_wait_(false);
+  }
+  LockWait(const LockWait&) = delete;
+  LockWait& operator=(const LockWait&) = delete;
+
+ private:
+  static inline thread_local Observer* observer_ = nullptr;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,189 @@
+"""Lock files on S3 take few round trips, and still exclude upstream's module in every race."""
+
+import collections
+import contextlib
+import os
+import threading
+import time
+
+import pytest
+
+import upstream
+from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
+from nodes import new_s3_tree
+from s3_deployed import Request, endpoint, objects_below, put_objects, send
+from workers import EMBEDDED, OURS
+
+pytestmark = pytest.mark.integration
+
+D = "/local/a/d"
+F, G = f"{D}/f", f"{D}/g"
+RACES = 100
+WAITERS = 40 if os.environ.get("RAGFS_TEST_FULL") else 4  # 40 exceed the threads for attempts
+# Our locks, and conflicting locks of upstream.
+CONFLICTS = [(([F], "exact"), ([D], "tree")), (([D], "tree"), ([F], "exact")),
+             (([D], "exact"), (["/local/a"], "tree")), (([F, G], "exact"), ([G], "exact"))]
+
+
+class Tree:
+    """One prefix of a bucket. With a proxy, the requests of `ours` first pass through `before`."""
+
+    def __init__(self, minio: str, stack: contextlib.ExitStack, has_proxy: bool):
+        self.minio, self.stack, self.before = minio, stack, lambda _: None
+        self.parameters = {**new_s3_tree(minio)[1], "prefix": "p"}
+        self.ours = self.start(OURS, endpoint=stack.enter_context(endpoint(self.forward)) if has_proxy else minio)
+        for path in (F, G):
+            self.ours.write(path, b"old")
+
+    def forward(self, request):
+        self.before(request)
+        return send(self.minio, request)
+
+    def start(self, module, **parameters) -> Peer:
+        peer = Peer({"/local": ("s3fs", {**self.parameters, **parameters})}, {"pathlock": {"lock_expire_secs": 600}},
+                    module, EMBEDDED)
+        for close in (peer.process.stdout.close, peer.process.stdin.close, peer.kill):
+            self.stack.callback(close)
+        return peer
+
+    def start_upstream(self) -> Peer:
+        return self.start(upstream.directory(), cache_enabled=False)  # its listing cache hides lock files from it
+
+    def lock_files(self) -> list:
+        return [key for key in objects_below(self.minio, "p/") if "ovlock" in key]
+
+
+@pytest.fixture
+def tree(minio, request):
+    with contextlib.ExitStack() as stack:
+        yield Tree(minio, stack, getattr(request, "param", "proxy") == "proxy")
+
+
+def is_lock(request, method: str) -> bool:
+    return request.method == method and "ovlock" in request.path
+
+
+def lease_of_upstream(peer: Peer) -> dict | None:
+    try:
+        return peer.receive()
+    except PeerError as error:
+        # When upstream loses the race for a file on MinIO, its read of that file can fail on a closed connection.
+        if "failed to read lock token" not in str(error) or "dispatch failure" not in str(error):
+            raise
+        return None
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("tree", ["direct"], indirect=True)
+def test_races_against_upstream_have_at_most_one_winner(tree):
+    ours, theirs = tree.ours, tree.start_upstream()
+    for our_locks, their_locks in CONFLICTS:
+        wins, our_delay_s, step_s = collections.Counter(), 0.0, 0.002
+        while wins.total() < RACES or not (wins[True, False] and wins[False, True]):
+            assert wins.total() < RACES + 200, f"one side never wins: {wins}"
+            ours.stat(D)  # a known directory allows an optimistic attempt
+            ours.send("try_acquire", *our_locks, our_delay_s)
+            theirs.send("try_acquire", *their_locks, -our_delay_s)
+            leases = ours.receive(), lease_of_upstream(theirs)
+            assert not all(leases), (our_locks, their_locks)
+            wins[tuple(map(bool, leases))] += 1
+            for peer, lease in zip((ours, theirs), leases):
+                if lease:
+                    peer.release(lease)
+            # Delays the winner, which keeps the races close.
+            turns = leases[1 if step_s > 0 else 0]
+            step_s = (-0.002 if step_s > 0 else 0.002) if turns else max(-0.1, min(step_s * 1.5, 0.1))
+            our_delay_s += step_s
+        print(our_locks, their_locks, dict(wins))
+    assert tree.lock_files() == []
+
+
+def test_upstream_wins_if_it_locks_while_our_put_is_in_transit(tree):
+    theirs = tree.start_upstream()
+    for our_locks, their_locks in CONFLICTS:
+        taken, first = [], threading.Lock()
+
+        def overtake(request, taken=taken, first=first, locks=their_locks):
+            if is_lock(request, "PUT"):
+                with first:
+                    taken[:] = taken or [theirs.try_acquire(*locks)]
+
+        tree.ours.stat(D)
+        tree.before = overtake
+        assert tree.ours.try_acquire(*our_locks) is None and taken[0]
+        theirs.release(taken[0])
+    assert tree.lock_files() == []
+
+
+def test_a_batch_runs_each_phase_in_parallel_and_searches_once(tree):
+    outer = tree.ours.acquire(D, "exact")
+    paths, sent = [f"{D}/{number}" for number in range(8)], []
+    # Two possible files for each path, for D and for /local/a, and one for the mount. That exceeds `max_parallel`.
+    sizes = {"PUT": 8, "GET": 21, "DELETE": 8}
+    barriers = {method: threading.Barrier(size, timeout=TIMEOUT_S) for method, size in sizes.items()}
+
+    def wait_for_the_others(request):
+        if "ovlock" in request.path:
+            sent.append(request.method)
+            barriers[request.method].wait()
+
+    tree.before = wait_for_the_others
+    lease = tree.ours.acquire_exact_batch(paths, 0.0, outer)
+    barriers["GET"] = threading.Barrier(8, timeout=TIMEOUT_S)
+    tree.ours.release(lease)
+    assert sent == ["PUT"] * 8 + ["GET"] * (21 + 8) + ["DELETE"] * 8
+
+
+def test_an_optimistic_attempt_notices_outside_changes(tree):
+    def remove(key: str):
+        send(tree.minio, Request("DELETE", f"/tree/p/{key}", {}, {}))
+
+    def lock_path(path: str) -> str:
+        lease = tree.ours.acquire(path, "exact")
+        assert [f"/local/{key}" for key in tree.lock_files()] == lease["lock_paths"]
+        tree.ours.release(lease)
+        return lease["lock_paths"][0]
+
+    tree.ours.stat(D)
+    put_objects(tree.minio, {"p/a/d/new/f": "x"})
+    assert lock_path(f"{D}/new") == f"{D}/new/.path.ovlock"
+    tree.ours.stat(f"{D}/new")
+    remove("a/d/new/f")
+    assert lock_path(f"{D}/new").startswith(f"{D}/.exact.ovlock.new.")
+
+    # The holder of a tree lock removes our new file, and releases its lock before our search.
+    def remove_once(request):
+        if is_lock(request, "GET") and ".exact.ovlock.f." in request.path:
+            tree.before = lambda _: None
+            remove(request.path.removeprefix("/tree/p/"))
+
+    tree.ours.stat(D)
+    tree.before = remove_once
+    lock_path(F)
+
+    # A failed attempt creates no directory in the tree of another holder.
+    put_objects(tree.minio, {"p/a/d/.path.ovlock": f"other:{time.time_ns()}:T"})
+    keys = objects_below(tree.minio, "p/")
+    for path in (F, f"{D}/no/such"):
+        with pytest.raises(PeerError, match="^LockAcquisitionError"):
+            tree.ours.write(path, b"new")
+    assert objects_below(tree.minio, "p/") == keys
+    remove("a/d/.path.ovlock")
+
+    # The files of a lease are revalidated together, and a changed one is read again.
+    put_objects(tree.minio, {"p/a/d/g": "new"})
+    lease = tree.ours.acquire_exact_batch([F, G])
+    assert [tree.ours.read(path, ctx=lease_ctx(lease)) for path in (F, G)] == [b"old", b"new"]
+
+
+def test_waiters_of_one_lock_keep_their_order_and_delay_no_other_lock(tree):
+    other_is_done = threading.Event()
+
+    def stall(request):
+        if is_lock(request, "DELETE") and ".exact.ovlock.g." in request.path:
+            other_is_done.set()
+        elif ".exact.ovlock.f." in request.path:
+            other_is_done.wait(TIMEOUT_S)
+
+    tree.before = stall
+    assert tree.ours.acquire_in_tasks([F] * WAITERS + [G]) == [WAITERS, *range(WAITERS)]
