@@ -1,17 +1,44 @@
 #include "python/async_locks.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs::python {
 namespace {
 
-// The retry intervals without and with a LeaseStore. A release in this process or a new waiter ends the wait earlier.
-constexpr int64_t kIdlePollMs = 1'000;
+// Releases in other processes send no notification, and neither do failed attempts in this one.
 constexpr int64_t kStorePollMs = 50;
+
+std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lease) {
+  std::string key = owner_lease;
+  for (const LockRequest& request : requests) key.append({'\0', request.tree ? 'T' : 'E'}).append(request.path);
+  return key;
+}
+
+// A set of locks, whose paths must outlive it.
+class LockSet {
+ public:
+  void add(const std::vector<LockRequest>& locks) {
+    for (const LockRequest& lock : locks) is_tree_[lock.path] |= lock.tree;
+  }
+  bool overlaps(const LockRequest& lock) const {
+    for (std::string_view path = lock.path;; path = parent_of_locked(path)) {
+      const auto above = is_tree_.find(path);
+      if (above != is_tree_.end() && (above->second || path == lock.path)) return true;
+      if (path == "/") break;
+    }
+    const auto below = is_tree_.lower_bound(lock.path == "/" ? lock.path : lock.path + "/");
+    return lock.tree && below != is_tree_.end() && is_descendant(below->first, lock.path);
+  }
+
+ private:
+  std::map<std::string_view, bool> is_tree_;
+};
 
 // All AsyncLocks objects with their owners, so that their threads can be stopped before the interpreter is finalized.
 struct Registry {
@@ -53,7 +80,7 @@ std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>&
   return locks;
 }
 
-void stop_async_locks() {
+void prepare_clients_for_exit() {
   // The references keep other threads from destroying the clients meanwhile. They are dropped with the GIL.
   std::vector<std::pair<AsyncLocks*, std::shared_ptr<BoundClient>>> all;
   {
@@ -63,6 +90,7 @@ void stop_async_locks() {
   without_gil([&] {
     for (const auto& [locks, client] : all) {
       if (client != nullptr && !locks->is_inherited()) locks->stop();
+      if (client != nullptr) Mirror::close(client->client->instance().mirrors());
     }
   });
 }
@@ -76,7 +104,8 @@ AsyncLocks::~AsyncLocks() {
   std::list<Waiter> pending;
   {
     const MutexLock lock(mutex_);
-    pending.swap(waiters_);
+    for (Queue& queue : arrivals_) pending.splice(pending.end(), queue.waiters);
+    for (auto& [key, queue] : queues_) pending.splice(pending.end(), queue.waiters);
   }
   for (Waiter& waiter : pending) {
     const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
@@ -96,7 +125,8 @@ void AsyncLocks::stop() {
   }
   leases_.stop_renewal();
   leases_.wake();
-  pool_.stop();
+  scheduler_.stop();
+  attempts_.stop();
 }
 
 bool AsyncLocks::is_stopping() {
@@ -108,10 +138,10 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
-  // With a LeaseStore, an attempt does I/O and would block the event loop, so the retry thread makes the first one too.
+  // With a LeaseStore, an attempt does I/O and would block the event loop, so another thread makes the first one too.
   if (!leases_.has_store() || is_stopping()) {
-    const auto attempt = [&] { return leases_.try_acquire(requests, owner_lease); };
-    auto granted = leases_.has_store() ? without_gil_or_signals(attempt) : attempt();
+    const auto try_now = [&] { return leases_.try_acquire(requests, owner_lease); };
+    auto granted = leases_.has_store() ? without_gil_or_signals(try_now) : try_now();
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -130,14 +160,16 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
     const MutexLock lock(mutex_);
     if (stopping_) {
       refusal = "cannot wait for a path lock while the interpreter exits";
-    } else if (waiters_.size() + retrying_ >= kMaxWaiters) {
+    } else if (waiter_count_ >= kMaxWaiters) {
       refusal = "too many requests are waiting for path locks";
-    } else if (!pool_.wake()) {
+    } else if (!scheduler_.wake()) {
       refusal = "cannot start the thread that waits for path locks; raise the limit on threads";
     } else {
       if (client_.expired()) client_ = client;  // only once, because complete() reads it without the mutex
-      waiters_.push_back({std::move(requests), owner_lease, timeout_ms, Deadline::in_ms(timeout_ms),
-                          loop.inc_ref().ptr(), future.inc_ref().ptr()});
+      Queue& queue = arrivals_.emplace_back(Queue{.requests = std::move(requests), .owner_lease = owner_lease});
+      queue.waiters.push_back({timeout_ms, Clock::system().monotonic_ns(), Deadline::in_ms(timeout_ms),
+                               loop.inc_ref().ptr(), future.inc_ref().ptr()});
+      ++waiter_count_;
     }
   }
   if (refusal != nullptr) deliver(client, future, fail(ErrorCode::would_block, refusal));
@@ -146,6 +178,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
 }
 
 void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
+  --waiter_count_;
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
   const bool gc_was_enabled = PyGC_Disable() != 0;
@@ -161,56 +194,116 @@ void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
   if (gc_was_enabled) PyGC_Enable();
 }
 
-Deadline AsyncLocks::try_all() {
-  std::list<Waiter> completed;
-  std::vector<Result<LeaseRef>> results;
-  Deadline earliest;
-  std::list<Waiter> waiters;
-  {
-    const MutexLock lock(mutex_);
-    waiters.swap(waiters_);
-    retrying_ = waiters.size();
-  }
-  for (auto at = waiters.begin(); at != waiters.end();) {
-    const auto waiter = at++;
-    Result<std::optional<LeaseRef>> granted = leases_.try_acquire(waiter->requests, waiter->owner_lease);
-    if (granted && !*granted && !waiter->deadline.expired()) {
-      earliest = Deadline::earlier(earliest, waiter->deadline);
-      continue;
-    }
-    if (!granted) {
-      results.emplace_back(std::unexpected(std::move(granted.error())));
-    } else if (*granted) {
-      results.emplace_back(std::move(**granted));
-    } else {
-      results.emplace_back(std::unexpected(leases_.report_timeout(waiter->requests, waiter->timeout_ms)));
-    }
-    completed.splice(completed.end(), waiters, waiter);
-  }
-  {
-    // Keep these ahead of the waiters that arrived in the meantime.
-    const MutexLock lock(mutex_);
-    waiters_.splice(waiters_.begin(), waiters);
-    retrying_ = 0;
-  }
-  size_t next = 0;
-  for (Waiter& waiter : completed) complete(waiter, results[next++]);
-  return earliest;
-}
-
-void AsyncLocks::run() {
-  // Releases in other processes send no notification.
-  const int64_t poll_ms = leases_.has_store() ? kStorePollMs : kIdlePollMs;
+void AsyncLocks::run_attempts() {
   // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
   const InterruptScope until_stopped([this] { return is_stopping(); });
-  while (!is_stopping()) {
-    // Read before the attempts, so that a release or wake() during them makes wait_for_change() return immediately.
-    const uint64_t seen = leases_.changes();
-    const Deadline next = try_all();
-    if (next.is_never() || is_stopping()) return;
+  while (true) {
+    Attempt attempt;
+    {
+      const MutexLock lock(mutex_);
+      if (stopping_ || ready_.empty()) return;
+      attempt.queue = ready_.front().queue;
+      ready_.pop_front();
+    }
+    const Queue& queue = attempt.queue->second;
+    attempt.start_ns = Clock::system().monotonic_ns();
+    attempt.granted = leases_.try_acquire(queue.requests, queue.owner_lease, /*is_contended=*/queue.poll_ns != 0);
+    {
+      const MutexLock lock(mutex_);
+      finished_.push_back(std::move(attempt));
+    }
+    leases_.wake();
+  }
+}
+
+void AsyncLocks::finish(const Attempt& attempt) {
+  Queue& queue = attempt.queue->second;
+  const auto& granted = attempt.granted;
+  queue.is_attempting = false;
+  queue.poll_ns = 0;
+  if (granted && *granted) {
+    complete(queue.waiters.front(), **granted);
+    queue.waiters.pop_front();
+  } else {
+    // The conflict or error applies to all waiters that arrived before the attempt.
+    queue.waiters.remove_if([&](Waiter& waiter) {
+      if (waiter.arrival_ns > attempt.start_ns || (granted && !waiter.deadline.expired())) return false;
+      const Error error = granted ? leases_.report_timeout(queue.requests, waiter.timeout_ms) : granted.error();
+      complete(waiter, std::unexpected(error));
+      return true;
+    });
     // The jitter keeps competing processes from retrying at the same moment.
-    const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
-    leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
+    const int64_t delay_ms = kStorePollMs + static_cast<int64_t>(random_u64() % kStorePollMs);
+    if (leases_.has_store()) queue.poll_ns = Deadline::in_ms(delay_ms).at_monotonic_ns();
+  }
+  if (queue.waiters.empty()) queues_.erase(attempt.queue);
+}
+
+int64_t AsyncLocks::due_ns(Queue& queue) {
+  Deadline deadline;
+  for (const Waiter& waiter : queue.waiters) deadline = Deadline::earlier(deadline, waiter.deadline);
+  if (leases_.has_local_conflict(queue.requests, queue.owner_lease)) {
+    queue.poll_ns = 0;  // the release makes the queue due at once
+    return deadline.at_monotonic_ns();
+  }
+  return std::min(deadline.at_monotonic_ns(), queue.poll_ns != 0 ? queue.poll_ns : queue.waiters.front().arrival_ns);
+}
+
+Deadline AsyncLocks::start_attempts() {
+  std::multimap<int64_t, Queues::iterator> idle;  // by due time
+  LockSet earlier;  // of the attempts that are running or became due earlier; overlapping ones keep that order
+  size_t polls = 0;
+  for (auto at = queues_.begin(); at != queues_.end(); ++at) {
+    if (at->second.is_attempting) {
+      earlier.add(at->second.requests);
+      if (at->second.poll_ns != 0) ++polls;
+    } else {
+      idle.emplace(due_ns(at->second), at);
+    }
+  }
+  for (const auto& [time_ns, at] : idle) {
+    if (!Deadline::at_ns(time_ns).expired()) return Deadline::at_ns(time_ns);
+    Queue& queue = at->second;
+    if (queue.poll_ns != 0 && polls >= kMaxAttempts / 2) continue;
+    if (leases_.has_store()) {  // otherwise the attempts do no I/O, and run in order on this thread
+      const bool must_wait =
+          std::ranges::any_of(queue.requests, [&](const auto& one) { return earlier.overlaps(one); });
+      earlier.add(queue.requests);
+      if (must_wait) continue;
+    }
+    queue.is_attempting = true;
+    if (queue.poll_ns != 0) ++polls;
+    {
+      const MutexLock lock(mutex_);
+      ready_.push_back({.queue = at});
+    }
+    if (!leases_.has_store() || !attempts_.wake()) run_attempts();
+  }
+  return Deadline::never();  // the end of an attempt wakes the scheduler
+}
+
+void AsyncLocks::schedule() {
+  while (true) {
+    // Read first, so that a release or wake() from now on makes wait_for_change() return immediately.
+    const uint64_t seen = leases_.changes();
+    std::list<Queue> arrivals;
+    std::list<Attempt> finished;
+    {
+      const MutexLock lock(mutex_);
+      if (stopping_) return;
+      arrivals.swap(arrivals_);
+      finished.swap(finished_);
+    }
+    for (Queue& arrival : arrivals) {
+      std::list<Waiter> waiter = std::exchange(arrival.waiters, {});
+      const std::string key = queue_key(arrival.requests, arrival.owner_lease);
+      Queue& queue = queues_.try_emplace(key, std::move(arrival)).first->second;
+      queue.waiters.splice(queue.waiters.end(), waiter);
+    }
+    for (const Attempt& attempt : finished) finish(attempt);
+    if (queues_.empty()) return;
+    const Deadline next = start_attempts();
+    leases_.wait_for_change(seen, leases_.has_store() ? Deadline::earlier(next, Deadline::in_ms(kStorePollMs)) : next);
   }
 }
 

@@ -3,8 +3,10 @@
 // LeaseManager::acquire() blocks its thread. If waiters called it in an asyncio thread pool, they could occupy every
 // thread and leave none to run the release. This class queues the waiters instead, and each gets a future.
 //
-// One retry thread per client calls LeaseManager::try_acquire() for the queued requests. It does so periodically, when
-// a request is queued, and when this process releases a lock. It passes each result to the waiter's event loop.
+// Waiters that request the same locks share a queue, and only the first one makes attempts. A lock of another process
+// is thus polled once, however many tasks wait for it. One scheduler thread owns the queues, decides which are due, and
+// passes each result to the waiter's event loop. Helper threads make the attempts, in parallel unless their locks
+// overlap. Polls use at most half of the helpers, so they do not delay requests for free locks.
 // A lock that is granted after its waiter was cancelled is released.
 //
 // The first attempt depends on whether the manager has a LeaseStore (lock files or Redis, to exclude other processes):
@@ -17,8 +19,10 @@
 
 #include <unistd.h>
 
+#include <atomic>
 #include <cstdint>
 #include <list>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -32,6 +36,7 @@ namespace ragfs::python {
 class AsyncLocks {
  public:
   static constexpr size_t kMaxWaiters = 16'384;
+  static constexpr size_t kMaxAttempts = 32;  // in parallel
 
   // `leases` must outlive the object.
   explicit AsyncLocks(LeaseManager& leases) : leases_(leases) {}
@@ -47,36 +52,59 @@ class AsyncLocks {
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
-  // Stops the retry thread and the renewal thread of the leases. Pending futures are not completed.
+  // Stops this object's threads and the renewal thread of the leases. Pending futures are not completed.
   void stop();
 
  private:
   struct Waiter {
-    std::vector<LockRequest> requests;
-    std::string owner_lease;  // an existing lease whose owner also owns the new one; "" = a new owner
     int64_t timeout_ms = 0;
+    int64_t arrival_ns = 0;  // monotonic
     Deadline deadline;
     PyObject* loop = nullptr;    // owned; accessed only with the GIL
     PyObject* future = nullptr;  // owned; accessed only with the GIL
   };
+  struct Queue {
+    std::vector<LockRequest> requests;
+    std::string owner_lease;     // an existing lease whose owner also owns the new one; "" = a new owner
+    std::list<Waiter> waiters;   // in arrival order; never empty
+    int64_t poll_ns = 0;         // after a conflict with another process, the time of the next attempt; otherwise 0
+    bool is_attempting = false;  // a helper reads `requests`, `owner_lease` and `poll_ns`
+  };
+  using Queues = std::map<std::string, Queue>;  // by requests and owner
+  struct Attempt {
+    Queues::iterator queue;
+    int64_t start_ns = 0;  // monotonic
+    Result<std::optional<LeaseRef>> granted;
+  };
 
   bool is_stopping();
-  // Retries until no waiter is left.
-  void run();
-  // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
-  Deadline try_all();
+  // Makes the attempts in ready_, and moves them to finished_.
+  void run_attempts();
+
+  // The remaining methods run on the scheduler thread. schedule() returns when no waiter is left.
+  void schedule();
+  // The monotonic time of the queue's next attempt.
+  int64_t due_ns(Queue& queue);
+  // Starts an attempt for the queues that are due. Returns the time at which the next one is due.
+  Deadline start_attempts();
+  void finish(const Attempt& attempt);
   // Passes the result to the waiter's event loop and drops the waiter's references.
   void complete(Waiter& waiter, const Result<LeaseRef>& result);
 
   Mutex mutex_;
-  std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
-  size_t retrying_ RAGFS_GUARDED_BY(mutex_) = 0;  // waiters that try_all() has taken from waiters_
+  Queues queues_;  // belongs to the scheduler thread
+  // kMaxWaiters bounds these three and queues_.
+  std::list<Queue> arrivals_ RAGFS_GUARDED_BY(mutex_);  // each with one waiter
+  std::list<Attempt> ready_ RAGFS_GUARDED_BY(mutex_);
+  std::list<Attempt> finished_ RAGFS_GUARDED_BY(mutex_);
+  std::atomic<size_t> waiter_count_{0};
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  // Weak, because the retry thread would join itself if it dropped the last reference. Needs the GIL.
+  // Weak, because the scheduler thread would join itself if it dropped the last reference. Needs the GIL.
   std::weak_ptr<BoundClient> client_;
   LeaseManager& leases_;
   const pid_t owner_pid_ = ::getpid();
-  ThreadPool pool_{{.name = "ragfs-lock-wait"}, [this] { run(); }};
+  ThreadPool attempts_{{.name = "ragfs-lock-try", .max_threads = kMaxAttempts}, [this] { run_attempts(); }};
+  ThreadPool scheduler_{{.name = "ragfs-lock-wait"}, [this] { schedule(); }};
 };
 
 }  // namespace ragfs::python

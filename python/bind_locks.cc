@@ -145,7 +145,7 @@ void bind_acquire(ClientClass& type) {
         const auto targets = batch_of(requests);
         const int64_t timeout_ms = timeout_ms_of(timeout);
         const std::string owner_lease = owner_lease_of(owner);
-        // A child of fork() does not inherit the retry thread, so it needs its own AsyncLocks.
+        // A child of fork() does not inherit the threads, so it needs its own AsyncLocks.
         if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(self);
         return self->async_locks->acquire(self, prepare_requests(*self, targets, timeout_ms, owner_lease), timeout_ms,
                                           owner_lease);

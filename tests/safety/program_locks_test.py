@@ -92,6 +92,22 @@ def test_server_respects_a_lease(provider, request):
             peer.release(peer.acquire(D, "tree"))
 
 
+@pytest.mark.parametrize("files", [1, 12])
+def test_requests_that_wait_for_a_lock_leave_the_workers_to_others(request, files):
+    locks = "    pathlock: {provider: filesystem, lock_timeout_secs: 300}\n"
+    with Server("worker_threads: 2", mounts=locks) as server, contextlib.ExitStack() as stack:
+        assert not server.start_error
+        peer = stack.enter_context(Setup("filesystem", request).peer("localfs", local_dir=str(server.data)))
+        lease = peer.acquire(D, "tree")
+        waiters = [stack.enter_context(contextlib.closing(server.connection())) for _ in range(12)]
+        for number, waiter in enumerate(waiters):
+            waiter.request("PUT", f"/api/v1/files?path={D}/{number % files}", body=b"new")
+            assert server.request("PUT", "/api/v1/files?path=/local/a/free", b"new")[0] == 200
+        assert peer.ls(D) == []
+        peer.release(lease)
+        assert [waiter.getresponse().status for waiter in waiters] == [200] * len(waiters)
+
+
 def test_lease_respects_a_write_in_progress(tmp_path, request):
     """The write acquires its lock in Redis and then blocks on a database that the test has locked."""
     setup, database = Setup("cache", request), tmp_path / "tree.db"

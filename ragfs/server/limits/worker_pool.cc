@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/locks/leases/lock_wait.h"
+
 namespace ragfs::server {
 namespace {
 
@@ -38,6 +40,7 @@ bool WorkerPool::has_room(JobClass job_class) const {
 bool WorkerPool::may_start(JobClass job_class) const {
   // After stop(), the limits are lifted, so that all threads empty the queues.
   if (stopping_) return true;
+  if (busy_ >= thread_count_) return false;
   if (job_class.scan && running_scans_ >= quarters_of(thread_count_, 2)) return false;
   if (job_class.caller == 0) return true;
   if (job_class.scan && queues_.at(job_class).running >= quarters_of(thread_count_, 1)) return false;
@@ -66,6 +69,7 @@ bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
     queue.limited += limited ? 1 : 0;
     limited_ += limited ? 1 : 0;
     ++queued_;
+    if (lock_waiters_ > 0) wake_if_needed();
   }
   (void)pool_.wake();
   return true;
@@ -78,6 +82,31 @@ void WorkerPool::stop() {
   }
   for (size_t jobs = std::min(queued(), thread_count_); jobs > 0; --jobs) (void)pool_.wake();
   pool_.stop();
+  spare_.stop();
+}
+
+void WorkerPool::set_running(Queues::iterator queue, bool is_running) {
+  const auto update = [&](size_t& count) { count = is_running ? count + 1 : count - 1; };
+  update(queue->second.running);
+  update(busy_);
+  if (queue->first.scan) update(running_scans_);
+}
+
+bool WorkerPool::set_lock_waiter(Queues::iterator queue, bool is_waiting) {
+  const MutexLock lock(mutex_);
+  if (is_waiting && lock_waiters_ >= kMaxLockWaiters) return false;
+  const auto update = [&](size_t& count) { count = is_waiting ? count + 1 : count - 1; };
+  update(queue->second.lock_waiters);
+  update(lock_waiters_);
+  set_running(queue, !is_waiting);
+  wake_if_needed();
+  return is_waiting;
+}
+
+void WorkerPool::wake_if_needed() {
+  if (queued_ == 0 || next_queue() == queues_.end()) return;
+  (void)pool_.wake();
+  if (lock_waiters_ > 0 && busy_ + lock_waiters_ >= thread_count_) (void)spare_.wake();
 }
 
 void WorkerPool::run() {
@@ -95,19 +124,20 @@ void WorkerPool::run() {
       queue.limited -= limited;
       limited_ -= limited;
       --queued_;
-      ++queue.running;
-      ++busy_;
-      running_scans_ += it->first.scan ? 1 : 0;
+      set_running(it, true);
       // The end of a job wakes no thread, but can unblock two queues: through its caller's limit and the scan limit.
       // This thread serves only one of them, so it wakes another thread.
-      if (has_run_job && busy_ < thread_count_ && queued_ > 0 && next_queue() != queues_.end()) (void)pool_.wake();
+      if (has_run_job || lock_waiters_ > 0) wake_if_needed();
     }
+    bool is_lock_waiter = false;
+    const LockWait::Observer observer([&](bool is_waiting) {
+      if (is_waiting != is_lock_waiter) is_lock_waiter = set_lock_waiter(it, is_waiting);
+    });
     job();
     job = nullptr;  // destroys the captures without the lock, and while the job still counts as running
     const MutexLock lock(mutex_);
-    --busy_;
-    running_scans_ -= it->first.scan ? 1 : 0;
-    if (--it->second.running == 0 && it->second.jobs.empty()) queues_.erase(it);
+    set_running(it, false);
+    if (it->second.running + it->second.lock_waiters == 0 && it->second.jobs.empty()) queues_.erase(it);
   }
 }
 

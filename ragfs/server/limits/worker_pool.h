@@ -9,6 +9,9 @@
 // - All scans together use at most half of the threads.
 // Caller 0 has no token and is exempt from the per-token limits, except that its scans use at most 1/4 of the queue
 // limit.
+//
+// Up to kMaxLockWaiters jobs that wait for a path lock count against none of these limits, and spare threads take their
+// place. Such a job continues as soon as its wait ends, so the limits can be exceeded until it is done.
 // Thread-safety: all methods may be called from any thread, but stop() from only one.
 #pragma once
 
@@ -32,6 +35,8 @@ struct JobClass {
 class WorkerPool {
  public:
   using Job = std::move_only_function<void()>;
+
+  static constexpr size_t kMaxLockWaiters = 256;
 
   WorkerPool(size_t threads, size_t queue_limit);
   ~WorkerPool();
@@ -60,6 +65,7 @@ class WorkerPool {
     std::deque<QueuedJob> jobs;
     size_t limited = 0;  // queued jobs that count against the queue limit
     size_t running = 0;
+    size_t lock_waiters = 0;  // not included in `running`
   };
   using Queues = std::map<JobClass, Queue>;
 
@@ -69,6 +75,11 @@ class WorkerPool {
   // The sum of `field` over both queues of a caller.
   size_t caller_total(size_t caller, size_t Queue::* field) const RAGFS_REQUIRES(mutex_);
   Queues::iterator next_queue() RAGFS_REQUIRES(mutex_);  // queues_.end() if no job may start
+  void set_running(Queues::iterator queue, bool is_running) RAGFS_REQUIRES(mutex_);
+  // Moves a job between `running` and `lock_waiters`. Returns whether it is among the latter now.
+  bool set_lock_waiter(Queues::iterator queue, bool is_waiting);
+  // Wakes a thread if a queued job may start.
+  void wake_if_needed() RAGFS_REQUIRES(mutex_);
   void run();
 
   const size_t thread_count_;
@@ -80,8 +91,10 @@ class WorkerPool {
   size_t limited_ RAGFS_GUARDED_BY(mutex_) = 0;  // the sum of Queue::limited
   size_t running_scans_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t busy_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t lock_waiters_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   ThreadPool pool_;
+  ThreadPool spare_{{.name = "ragfs-worker", .max_threads = kMaxLockWaiters}, [this] { run(); }};
 };
 
 }  // namespace ragfs::server

@@ -67,7 +67,7 @@ std::vector<std::string> health_problems(Services& services, const HealthReport&
   std::vector<std::string> problems = report.problems();
   if (!report.can_serve()) problems.emplace_back("no mount can be served");
   WorkerPool& pool = services.pool;
-  if (pool.busy() == pool.threads() && pool.queued() > 0) {
+  if (pool.busy() >= pool.threads() && pool.queued() > 0) {
     problems.push_back(fmt::format("all {} workers are busy, {} requests are queued", pool.threads(), pool.queued()));
   }
   return problems;
