@@ -1,0 +1,91 @@
+#include "ragfs/fuse/directory_reader.h"
+
+#include <algorithm>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/fuse/errors.h"
+
+namespace ragfs::fuse {
+namespace {
+
+constexpr int64_t kWalkIntervalMs = 1'000;  // a program opens a child this soon after its parent; a person does not
+constexpr int64_t kPrefetchTimeoutMs = 3'000;
+constexpr size_t kMaxPrefetchedEntries = 10'000;
+
+}  // namespace
+
+Result<uint64_t> DirectoryReader::open(NodeId id) {
+  Result<Snapshot> snapshot = take_snapshot(id);
+  if (!snapshot) return std::unexpected(std::move(snapshot.error()));
+  const MutexLock lock(mutex_);
+  open_[++last_handle_].snapshot = *std::move(snapshot);
+  return last_handle_;
+}
+
+Result<DirectoryReader::Snapshot> DirectoryReader::read(NodeId id, uint64_t handle, bool from_start) {
+  {
+    const MutexLock lock(mutex_);
+    OpenDirectory& directory = open_.at(handle);
+    if (!std::exchange(directory.was_read, true) || !from_start) return directory.snapshot;
+  }
+  Result<Snapshot> snapshot = take_snapshot(id);
+  const MutexLock lock(mutex_);
+  if (snapshot) open_.at(handle).snapshot = *snapshot;
+  return snapshot;
+}
+
+void DirectoryReader::close(uint64_t handle) {
+  const MutexLock lock(mutex_);
+  open_.erase(handle);
+}
+
+Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
+  const Result<LockedNode> node = resolver_.lock(id, PathLockKind::shared);
+  if (!node) return std::unexpected(node.error());
+  if (node->is_unlinked) return std::make_shared<const std::vector<DirectoryEntry>>();
+  const PathView path = node->path;
+  // In this order, a file that is uploaded meanwhile is in at least one of the two.
+  const std::vector<Node> unstored = nodes_.unstored_within(path);
+  Result<std::vector<FileInfo>> listing = list(path);
+  if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::stale_handle, path);
+  if (is_missing(listing)) listing.emplace();
+  if (!listing) return std::unexpected(std::move(listing.error()));
+  for (const Node& other : unstored) {
+    const PathView below = other.path;
+    const PathView child = PathView::from_normal(below.text().substr(0, below.prefix_bytes(path.depth() + 1)));
+    if (child == path || std::ranges::find(*listing, child.name(), &FileInfo::name) != listing->end()) continue;
+    listing->push_back({.name = std::string(child.name()), .kind = child == below ? other.kind : FileKind::directory});
+  }
+  std::vector<DirectoryEntry> entries = {{".", node->inode_number}, {"..", nodes_.inode_number(path.parent())}};
+  for (FileInfo& info : *listing) {
+    const Result<Path> child = Path::join(path, info.name);
+    if (child) entries.push_back({std::move(info.name), nodes_.inode_number(*child), info.kind});
+  }
+  return std::make_shared<const std::vector<DirectoryEntry>>(std::move(entries));
+}
+
+Result<std::vector<FileInfo>> DirectoryReader::list(PathView path) {
+  std::optional<std::vector<FileInfo>> hit = tree_.try_read_dir(path);
+  const bool may_prefetch = !hit && prefetches_ && !path.is_root() && tree_.traits(path.parent()).recursive_listing;
+  if (may_prefetch && exchange_recent(path.parent(), Deadline::at_ns(0))) prefetch_below(path.parent());
+  auto listing = hit ? Result<std::vector<FileInfo>>(*std::move(hit)) : tree_.read_dir(path);
+  exchange_recent(path, Deadline::in_ms(kWalkIntervalMs));
+  return listing;
+}
+
+bool DirectoryReader::exchange_recent(PathView path, Deadline until) {
+  const uint64_t hash = hash64(path.text());
+  const MutexLock lock(mutex_);
+  const RecentListing old = std::exchange(recent_[hash % recent_.size()], RecentListing{hash, until});
+  return old.path_hash == hash && !old.until.expired();
+}
+
+// Unlike tree(), glob() starts no read-ahead of files.
+void DirectoryReader::prefetch_below(PathView path) {
+  size_t entries = 0;
+  const GlobOptions options{.show_hidden = true,
+                            .on_entry = [&](GlobEntry&&) { return ++entries < kMaxPrefetchedEntries; }};
+  (void)tree_.fs().glob({.deadline = Deadline::in_ms(kPrefetchTimeoutMs)}, path, "**/*", options);
+}
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,65 @@
+// DirectoryReader: the open directories, each with a snapshot of its listing.
+//
+// It also notices a program that walks the tree, such as find. An object store can list many directories with one
+// request, so the reader then lets the library's walk fill the cache.
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "ragfs/fuse/resolver.h"
+
+namespace ragfs::fuse {
+
+struct DirectoryEntry {
+  std::string name;
+  uint64_t inode_number = 0;
+  FileKind kind = FileKind::directory;
+};
+
+class DirectoryReader {
+ public:
+  using Snapshot = std::shared_ptr<const std::vector<DirectoryEntry>>;
+
+  // The references must outlive the object. Prefetching needs a cache.
+  DirectoryReader(Tree& tree, NodeTable& nodes, Resolver& resolver, bool prefetches)
+      : tree_(tree), nodes_(nodes), resolver_(resolver), prefetches_(prefetches) {}
+
+  // Returns a handle. Errors: stale_handle if the directory is gone.
+  Result<uint64_t> open(NodeId id);
+  // Includes "." and "..". A second read `from_start` takes a new snapshot, as rewinddir() requires.
+  Result<Snapshot> read(NodeId id, uint64_t handle, bool from_start);
+  void close(uint64_t handle);
+
+ private:
+  struct OpenDirectory {
+    Snapshot snapshot;
+    bool was_read = false;
+  };
+  struct RecentListing {
+    uint64_t path_hash = 0;
+    Deadline until = Deadline::at_ns(0);
+  };
+
+  Result<Snapshot> take_snapshot(NodeId id);
+  Result<std::vector<FileInfo>> list(PathView path);
+  // Sets how long `path` counts as recently listed, and returns whether it did before.
+  bool exchange_recent(PathView path, Deadline until);
+  void prefetch_below(PathView path);
+
+  Tree& tree_;
+  NodeTable& nodes_;
+  Resolver& resolver_;
+  const bool prefetches_;
+  Mutex mutex_;
+  uint64_t last_handle_ RAGFS_GUARDED_BY(mutex_) = 0;
+  std::unordered_map<uint64_t, OpenDirectory> open_ RAGFS_GUARDED_BY(mutex_);
+  std::array<RecentListing, 256> recent_ RAGFS_GUARDED_BY(mutex_);  // direct-mapped
+};
+
+}  // namespace ragfs::fuse

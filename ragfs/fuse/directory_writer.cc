@@ -1,0 +1,118 @@
+#include "ragfs/fuse/directory_writer.h"
+
+#include <algorithm>
+
+#include "ragfs/fuse/errors.h"
+
+namespace ragfs::fuse {
+
+Result<LockedPaths> DirectoryWriter::lock(std::initializer_list<Name> names) {
+  Result<LockedPaths> locked = resolver_.lock_names(names, PathLockKind::subtree);
+  if (!locked) return locked;
+  for (const Path& path : locked->paths) {
+    if (Result<void> allowed = tree_.check_changeable(path); !allowed) return std::unexpected(allowed.error());
+  }
+  return locked;
+}
+
+Result<CreatedFile> DirectoryWriter::create(Name name, int flags, uint32_t mode) {
+  const Result<LockedPaths> locked = lock({name});
+  if (!locked) return std::unexpected(locked.error());
+  const Path& path = locked->paths[0];
+  const auto file = std::make_shared<File>(services_, FileInfo());
+  const Result<Change> descriptor = file->create(path, flags, mode);
+  if (!descriptor) return std::unexpected(descriptor.error());
+  Node node = nodes_.add(path, FileKind::file, file);
+  nodes_.set_unstored(node.id, true);
+  return CreatedFile{{std::move(node), file->status().shown}, *descriptor};
+}
+
+Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
+  const Result<LockedPaths> locked = lock({name});
+  if (!locked) return std::unexpected(locked.error());
+  const Path& path = locked->paths[0];
+  const FileInfo info{.mode = tree_.stores_attributes(path) ? mode & 07777 : kDefaultDirMode,
+                      .kind = FileKind::directory};
+  if (const Result<void> made = tree_.fs().mkdir(call_context(), path, info.mode); !made) {
+    return std::unexpected(made.error());
+  }
+  Node node = nodes_.add(path, FileKind::directory, nullptr);
+  nodes_.set_unstored(node.id, tree_.traits(path).implicit_directories && is_missing(tree_.stat(path)));
+  return NodeInfo{std::move(node), info};
+}
+
+bool DirectoryWriter::has_unstored_children(PathView path) {
+  return std::ranges::any_of(nodes_.unstored_within(path), [&](const Node& node) { return node.path.view() != path; });
+}
+
+void DirectoryWriter::preserve_open_files(PathView path) {
+  for (const Node& node : nodes_.within(path)) {
+    if (node.file && node.path.view() == path) node.file->preserve(path);
+  }
+}
+
+// In an object store, a directory without a marker disappears with its last entry. `rm -r` and `git checkout` expect it
+// to stay.
+void DirectoryWriter::keep_directory(NodeId id, PathView path) {
+  if (!tree_.traits(path).implicit_directories || !is_missing(tree_.stat(path))) return;
+  (void)tree_.fs().mkdir(call_context(), path, kDefaultDirMode);
+  nodes_.set_unstored(id, is_missing(tree_.stat(path)));
+}
+
+Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
+  const Result<LockedPaths> locked = lock({name});
+  if (!locked) return std::unexpected(locked.error());
+  const Path& path = locked->paths[0];
+  if (is_directory) {
+    // The kernel caches the names of directories, so another host may have put a file there.
+    const Result<FileInfo> info = resolver_.stat(path);
+    if (!info) return std::unexpected(info.error());
+    if (!info->is_dir()) return refuse(ENOTDIR);
+    if (has_unstored_children(path)) return refuse(ENOTEMPTY);
+  }
+  preserve_open_files(path);
+  Result<void> removed = tree_.fs().remove(call_context(), path);
+  if (!removed && (!is_missing(removed) || nodes_.unstored_within(path).empty())) return removed;
+  nodes_.unlink(path);
+  keep_directory(name.parent, path.view().parent());
+  return {};
+}
+
+Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
+  const Result<LockedPaths> locked = lock({from_name, to_name});
+  if (!locked) return std::unexpected(locked.error());
+  const Path& from = locked->paths[0];
+  const Path& to = locked->paths[1];
+  if (from == to) return {};
+  if (!tree_.in_same_mount(from, to)) return refuse(EXDEV);
+  if (has_unstored_children(to)) return refuse(ENOTEMPTY);
+  // Some programs rename a temporary file before they close it. Readers of the target must get the complete file.
+  if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
+    if (Result<void> flushed = source->file->flush_remaining(from); !flushed) return flushed;
+  }
+  preserve_open_files(to);
+  std::vector<Node> followers = nodes_.within(from);
+  std::erase_if(followers, [](const Node& node) { return !node.file || !node.file->can_follow(node.path); });
+  if (Result<void> moved = move_stored(from, to); !moved) return moved;
+  nodes_.rename(from, to);
+  for (const Node& follower : followers) {
+    if (const Result<Node> moved = nodes_.get(follower.id)) moved->file->follow(moved->path);
+  }
+  if (from_name.parent != to_name.parent) keep_directory(from_name.parent, from.view().parent());
+  return {};
+}
+
+Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
+  constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // an object store copies every file
+  if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
+    return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
+  }
+  Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);
+  // The files are encrypted for another account. After EXDEV, mv copies them.
+  if (failed_with(moved, ErrorCode::invalid_operation) && tree_.traits(from).reads_whole) return refuse(EXDEV);
+  if (!is_missing(moved) || !tree_.traits(from).implicit_directories || nodes_.unstored_within(from).empty())
+    return moved;
+  return is_missing(tree_.stat(to)) ? Result<void>() : refuse(ENOTEMPTY);
+}
+
+}  // namespace ragfs::fuse

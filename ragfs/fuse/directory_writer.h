@@ -1,0 +1,41 @@
+// DirectoryWriter: creates, removes and renames the entries of directories, in the storage and in the NodeTable.
+//
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+
+#include "ragfs/fuse/resolver.h"
+
+namespace ragfs::fuse {
+
+struct CreatedFile : NodeInfo {
+  Change descriptor;
+};
+
+class DirectoryWriter {
+ public:
+  // The arguments must outlive the object.
+  DirectoryWriter(const FileServices& services, NodeTable& nodes, Resolver& resolver)
+      : services_(services), tree_(services.tree), nodes_(nodes), resolver_(resolver) {}
+
+  // These two return a node with one reference. The file is open, with the `flags` of open(2).
+  Result<CreatedFile> create(Name name, int flags, uint32_t mode);
+  Result<NodeInfo> mkdir(Name name, uint32_t mode);
+  Result<void> remove(Name name, bool is_directory);
+  Result<void> rename(Name from, Name to);
+
+ private:
+  Result<LockedPaths> lock(std::initializer_list<Name> names);
+  bool has_unstored_children(PathView path);
+  void preserve_open_files(PathView path);
+  Result<void> move_stored(PathView from, PathView to);
+  void keep_directory(NodeId id, PathView path);
+
+  const FileServices& services_;
+  Tree& tree_;
+  NodeTable& nodes_;
+  Resolver& resolver_;
+};
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,47 @@
+// Converts an Error to the errno that an application receives.
+// Thread safety: pure functions.
+#pragma once
+
+#include <cerrno>
+
+#include "ragfs/error.h"
+
+namespace ragfs::fuse {
+
+// Rejects a request by a rule of POSIX or of the mount. The application receives exactly this errno.
+inline std::unexpected<Error> refuse(int error_number) { return fail(ErrorCode::invalid_operation, "", error_number); }
+
+template <typename T>
+bool failed_with(const Result<T>& result, ErrorCode code) {
+  return !result && result.error().code == code;
+}
+
+template <typename T>
+bool is_missing(const Result<T>& result) {
+  return !result && is_absence(result.error().code);
+}
+
+// A failure of the storage is EIO, and never an errno that describes the path.
+inline int errno_of(const Error& error) {
+  switch (error.code) {
+    case ErrorCode::not_found: return ENOENT;
+    case ErrorCode::already_exists: return EEXIST;
+    case ErrorCode::permission_denied:
+    case ErrorCode::mount_point_not_found: return EACCES;
+    case ErrorCode::not_a_directory: return ENOTDIR;
+    case ErrorCode::is_a_directory: return EISDIR;
+    case ErrorCode::directory_not_empty: return ENOTEMPTY;
+    case ErrorCode::invalid_path:
+    case ErrorCode::invalid_operation: return error.sys_errno != 0 ? error.sys_errno : EINVAL;
+    case ErrorCode::would_block:
+    case ErrorCode::lock_conflict: return EBUSY;
+    case ErrorCode::too_large: return EFBIG;
+    case ErrorCode::full: return ENOSPC;
+    case ErrorCode::read_only: return EROFS;
+    case ErrorCode::stale_handle: return ESTALE;
+    case ErrorCode::not_supported: return EOPNOTSUPP;
+    default: return EIO;
+  }
+}
+
+}  // namespace ragfs::fuse

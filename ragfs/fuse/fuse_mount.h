@@ -1,0 +1,62 @@
+// FuseMount: shows the tree of an Instance at a directory of this host, through libfuse's low-level API.
+//
+// docs/guides/mount.md has the semantics, and docs/internals/fuse.md the design. Signal handling is left to the caller.
+// Thread safety: call stop() from one thread; the other methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "ragfs/error.h"
+#include "ragfs/runtime/health/health_report.h"
+
+namespace ragfs {
+class Instance;
+class MetricsPage;
+}  // namespace ragfs
+
+namespace ragfs::fuse {
+
+struct MountOptions {
+  std::string directory;         // the mount point: an absolute path
+  std::string source = "ragfs";  // the first column of /proc/mounts; the type is always fuse.ragfs
+  // Holds the changes of open files, and keeps the data of failed uploads. Absolute, outside `directory`, and on a disk
+  // that survives a restart. Created with mode 0700 unless `read_only` is set. Several mounts may share it.
+  std::string staging_directory;
+  bool read_only = false;
+  bool allow_other = false;    // also makes the kernel check the modes (default_permissions)
+  std::string kernel_options;  // further options for libfuse, separated by commas, such as "noexec,noatime"
+  // Called at most once, on a thread of the mount, if the kernel ends the connection, as after umount. May be empty.
+  std::function<void()> on_unmount;
+};
+
+class FuseMount {
+ public:
+  // Mounts, and serves requests on its own threads. The mount is usable on return. `instance` must outlive it.
+  // Errors: config if the staging directory is unusable or the mount fails; libfuse prints its reason to stderr.
+  static Result<std::unique_ptr<FuseMount>> start(Instance& instance, MountOptions options);
+  // Calls stop().
+  ~FuseMount();
+  FuseMount(const FuseMount&) = delete;
+  FuseMount& operator=(const FuseMount&) = delete;
+
+  // Finishes the requests in progress, uploads the changes of open files, and unmounts, even if the mount is busy. Each
+  // call to the storage has a deadline. Final and idempotent.
+  // Errors: io if one of these uploads failed; the log says where its data is kept.
+  Result<void> stop();
+
+  // Adds the series ragfs_fuse_*.
+  void add_metrics(MetricsPage& page) const;
+  // A component of the kind `mount` and the type "fuse". It is degraded from a failed upload until the data that was
+  // kept has been uploaded or removed. Lists the staging directory.
+  ComponentHealth health() const;
+
+ private:
+  struct Impl;
+  explicit FuseMount(std::unique_ptr<Impl> impl);
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace ragfs::fuse

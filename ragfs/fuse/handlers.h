@@ -1,0 +1,36 @@
+// The handlers of the kernel's requests. They translate between libfuse and the classes of this folder.
+//
+// Thread safety: the handlers run concurrently, on the threads of the RequestLoop.
+#pragma once
+
+#include <sys/types.h>
+
+#include "ragfs/fuse/directory_reader.h"
+#include "ragfs/fuse/directory_writer.h"
+#include "ragfs/fuse/fuse_mount.h"
+
+struct fuse_lowlevel_ops;
+
+namespace ragfs::fuse {
+
+// The parts of one mount. A pointer to it is the user data of the libfuse session.
+struct MountParts {
+  MountParts(Instance& instance, MountOptions mount_options);
+
+  const MountOptions options;
+  const uid_t uid;  // these two own all files
+  const gid_t gid;
+  RequestLoop loop;  // must be stopped before the members below are destroyed
+  Tree tree;
+  const StagingArea staging;
+  MountMonitor monitor;
+  const FileServices services{tree, staging, monitor};
+  NodeTable nodes;
+  Resolver resolver{services, nodes, loop};
+  DirectoryWriter writer{services, nodes, resolver};
+  DirectoryReader reader;
+};
+
+fuse_lowlevel_ops request_handlers();
+
+}  // namespace ragfs::fuse

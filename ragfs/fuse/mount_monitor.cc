@@ -1,0 +1,58 @@
+#include "ragfs/fuse/mount_monitor.h"
+
+#include <fmt/format.h>
+
+#include "ragfs/base/log_value.h"
+#include "ragfs/fuse/errors.h"
+#include "ragfs/runtime/health/health_report.h"
+#include "ragfs/runtime/metrics/metrics_page.h"
+
+namespace ragfs::fuse {
+
+void MountMonitor::on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept,
+                                    std::string_view remedy) {
+  ++failed_uploads_;
+  std::string line =
+      fmt::format("action=upload_failed path={} error={}", log_value(path.text()), log_value(error.text()));
+  if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(remedy));
+  log_.write(LogLevel::error, line);  // without a rate limit, because only this line says where the data belongs
+  if (!kept) on_lost_write(path, kept.error());
+}
+
+void MountMonitor::on_lost_write(PathView path, const Error& error) {
+  ++lost_writes_;
+  log_.write_rate_limited(LogLevel::error, fmt::format("action=write_lost path={} error={}", log_value(path.text()),
+                                                       log_value(error.text())));
+}
+
+void MountMonitor::on_failed_request(const Error& error) {
+  const int number = errno_of(error);
+  const bool is_unclear = number == EIO || number == ENOSPC || number == EBUSY || number == EINVAL || number == EACCES;
+  if (!is_unclear || error.message.empty()) return;
+  ++failed_requests_;
+  log_.write_rate_limited(LogLevel::warn, "action=request_failed error=" + log_value(error.text()));
+}
+
+void MountMonitor::add_metrics(MetricsPage& page) const {
+  page.add("ragfs_fuse_request_errors_total", static_cast<double>(failed_requests_));
+  page.add("ragfs_fuse_uploads_total", static_cast<double>(uploads_));
+  page.add("ragfs_fuse_upload_errors_total", static_cast<double>(failed_uploads_));
+  page.add("ragfs_fuse_lost_writes_total", static_cast<double>(lost_writes_));
+  page.add("ragfs_fuse_unsaved_files", static_cast<double>(staging_.count_unsaved()));
+}
+
+ComponentHealth MountMonitor::health(const std::string& mount_point) const {
+  ComponentHealth health{.name = mount_point, .type = "fuse"};
+  if (const size_t unsaved = staging_.count_unsaved(); unsaved > 0) {
+    health.reason = "uploads have failed";
+    health.detail = fmt::format("unsaved files in {}: {}", staging_.directory(), unsaved);
+    health.hint = "search the log for upload_failed, restore each unsaved file, and remove it";
+  } else if (lost_writes_ > 0) {
+    health.reason = "writes were lost";
+    health.hint = "search the log for write_lost, write those files again, and restart the mount";
+  }
+  if (!health.reason.empty()) health.state = HealthState::degraded;
+  return health;
+}
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,51 @@
+// RequestLoop: receives the kernel's requests and runs their handlers, in the leader/followers pattern.
+//
+// One thread, the leader, receives a request and handles it, so a hit needs no second thread. A handler that is about
+// to block calls before_blocking(). That makes another thread the leader, and the handler continues where it is. The
+// only queue is the kernel's: if all threads are blocked, requests wait there.
+// Thread safety: call start() and stop() from one thread; the other methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <thread>
+
+#include "ragfs/base/file_io.h"
+#include "ragfs/base/thread_pool.h"
+#include "ragfs/bytes.h"
+
+struct fuse_session;
+
+namespace ragfs::fuse {
+
+inline constexpr size_t kMaxWriteBytes = 1 << 20;  // of one WRITE request
+
+class RequestLoop {
+ public:
+  static constexpr size_t kMaxThreads = 128;
+
+  // `session` must be mounted, and stay so until stop() has returned. See MountOptions for `on_unmount`. Errors: io.
+  Result<void> start(fuse_session* session, std::function<void()> on_unmount);
+  // Receives no further request, and waits for the handlers. Final and idempotent.
+  void stop();
+
+  // Does nothing unless the calling thread is the leader.
+  void before_blocking();
+  uint64_t requests() const { return requests_.load(std::memory_order_relaxed); }
+
+ private:
+  void lead();
+  // Waits for a request and returns its size, or 0 if the loop ends.
+  size_t receive(ByteBuffer& buffer);
+
+  fuse_session* session_ = nullptr;
+  std::function<void()> on_unmount_;
+  OwnedFd stop_event_;
+  std::atomic<bool> stopping_{false};
+  std::atomic<std::thread::id> leader_;
+  std::atomic<uint64_t> requests_{0};
+  ThreadPool pool_{{.name = "ragfs-fuse", .max_threads = kMaxThreads}, [this] { lead(); }};
+};
+
+}  // namespace ragfs::fuse

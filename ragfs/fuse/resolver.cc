@@ -1,0 +1,142 @@
+#include "ragfs/fuse/resolver.h"
+
+#include <algorithm>
+
+#include "ragfs/fuse/errors.h"
+
+namespace ragfs::fuse {
+
+// --- Locks ---
+
+Result<Path> Resolver::path_of(Name name) const {
+  const Result<Node> parent = nodes_.get(name.parent);
+  if (!parent) return std::unexpected(parent.error());
+  if (parent->is_unlinked) return refuse(ENOENT);
+  Result<Path> path = Path::join(parent->path, name.text);
+  if (!path) return refuse(ENAMETOOLONG);
+  return path;
+}
+
+Result<PathLockTable::Held> Resolver::acquire(std::span<const PathLockRequest> requests) {
+  if (auto held = locks_.acquire(requests, Deadline::at_ns(0))) return held;
+  loop_.before_blocking();
+  return locks_.acquire(requests, Deadline::never());  // the calls of the holders have deadlines
+}
+
+// Both repeat if a rename has changed a path during the wait.
+Result<LockedNode> Resolver::lock(NodeId id, PathLockKind kind) {
+  Result<Node> node = nodes_.get(id);
+  while (node) {
+    const Path path = std::move(node->path);
+    const PathLockRequest request{path, kind};
+    auto held = acquire({&request, 1});
+    if (!held) return std::unexpected(std::move(held.error()));
+    node = nodes_.get(id);
+    if (node && node->path == path) return LockedNode{*std::move(node), *std::move(held)};
+  }
+  return std::unexpected(std::move(node.error()));
+}
+
+Result<LockedPaths> Resolver::lock_names(std::initializer_list<Name> names, PathLockKind kind) {
+  for (LockedPaths locked;;) {
+    std::vector<Path> paths;
+    for (const Name name : names) {
+      Result<Path> path = path_of(name);
+      if (!path) return std::unexpected(std::move(path.error()));
+      paths.push_back(*std::move(path));
+    }
+    if (paths == locked.paths) return Result<LockedPaths>(std::move(locked));
+    locked.held.release();
+    locked.paths = std::move(paths);
+    std::vector<PathLockRequest> requests;
+    for (const Path& path : locked.paths) requests.push_back({path, kind});
+    auto held = acquire(requests);
+    if (!held) return std::unexpected(std::move(held.error()));
+    locked.held = *std::move(held);
+  }
+}
+
+// --- Lookups ---
+
+Result<FileInfo> Resolver::stat(PathView path) {
+  Result<FileInfo> found = services_.tree.stat(path);
+  if (!is_missing(found) || !services_.tree.traits(path).implicit_directories) return found;
+  const auto needs_directory = [&](const Node& node) { return !node.file || node.path.view() != path; };
+  if (std::ranges::none_of(nodes_.unstored_within(path), needs_directory)) return found;
+  return FileInfo{.mode = kDefaultDirMode, .kind = FileKind::directory};
+}
+
+Result<NodeInfo> Resolver::describe(NodeId id) {
+  const Result<Node> node = nodes_.get(id);
+  if (!node) return std::unexpected(node.error());
+  if (node->file) return NodeInfo{*node, node->file->status().shown};
+  const Result<LockedNode> locked = lock(id, PathLockKind::shared);
+  if (!locked) return std::unexpected(locked.error());
+  if (locked->is_unlinked) return NodeInfo{*locked, {.mode = kDefaultDirMode, .kind = node->kind}};
+  Result<FileInfo> info = stat(locked->path);
+  if (is_missing(info) || (info && info->kind != node->kind)) return fail_at(ErrorCode::stale_handle, locked->path);
+  if (!info) return std::unexpected(std::move(info.error()));
+  return NodeInfo{*locked, *std::move(info)};
+}
+
+std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const Result<FileInfo>& found) {
+  if (!node) return std::nullopt;
+  const File::Status status = node->file ? node->file->status() : File::Status();
+  const bool matches = node->file ? status.matches(found) : found && found->kind == node->kind;
+  if (!matches || !nodes_.add_reference(node->id)) return std::nullopt;
+  return NodeInfo{*node, node->file ? status.shown : *found};
+}
+
+Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
+  const Result<Path> path = path_of(name);
+  if (!path) return std::unexpected(path.error());
+  // A node that still matches needs no lock, so a long upload does not delay `ls -l`.
+  if (const std::optional<Node> known = nodes_.newest(*path); known && !is_retrying(*path, thread)) {
+    Result<FileInfo> found = stat(*path);
+    if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
+    if (!found && !is_missing(found)) return std::unexpected(std::move(found.error()));
+  }
+  const Result<LockedPaths> locked = lock_names({name}, PathLockKind::exact);
+  if (!locked) return std::unexpected(locked.error());
+  return look_up_locked(locked->paths[0], thread);
+}
+
+Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
+  Result<FileInfo> found = stat(path);
+  std::optional<FileContent> content;
+  if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
+    Result<FileContent> read = read_for_open(services_.tree, path, found->size);
+    found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
+    if (read) content = *std::move(read);
+  }
+  std::optional<NodeInfo> result = reuse(nodes_.newest(path), found);
+  if (!result && !found) {
+    on_open(path, thread, /*is_stale=*/false);  // none will follow
+    return is_missing(found) ? refuse(ENOENT) : std::unexpected(std::move(found.error()));
+  }
+  if (!result) {
+    auto file = found->kind == FileKind::file ? std::make_shared<File>(services_, *found) : nullptr;
+    result = NodeInfo{nodes_.add(path, found->kind, std::move(file)), *found};
+  }
+  if (content) result->node.file->reserve(*content, thread);
+  return *std::move(result);
+}
+
+void Resolver::on_open(PathView path, pid_t thread, bool is_stale) {
+  constexpr size_t kMaxRetries = 4096;  // a thread that is killed leaves its entry behind
+  const MutexLock lock(mutex_);
+  if (retries_.size() == kMaxRetries) retries_.clear();
+  if (is_stale) {
+    retries_.insert_or_assign(thread, Path(path));
+  } else {
+    retries_.erase(thread);
+  }
+}
+
+bool Resolver::is_retrying(PathView path, pid_t thread) {
+  const MutexLock lock(mutex_);
+  const auto found = retries_.find(thread);
+  return found != retries_.end() && found->second.view() == path;
+}
+
+}  // namespace ragfs::fuse

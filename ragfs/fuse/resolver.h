@@ -1,0 +1,74 @@
+// Resolver: finds the node for a name, and locks the path of a node.
+//
+// The locks order the requests of this mount, so that the NodeTable and the storage change together. For example, a
+// lookup must not mistake a finished upload for another host's write. They are unrelated to the users' path locks.
+// Thread safety: all methods may be called from any thread. A thread holds one result of lock() at a time.
+#pragma once
+
+#include <sys/types.h>
+
+#include <initializer_list>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "ragfs/fuse/node_table.h"
+#include "ragfs/locks/path_lock_table.h"
+
+namespace ragfs::fuse {
+
+struct Name {
+  NodeId parent = 0;
+  std::string_view text;
+};
+
+// A node with its current attributes.
+struct NodeInfo {
+  Node node;
+  FileInfo info;
+};
+
+struct LockedNode : Node {
+  PathLockTable::Held held;
+};
+
+struct LockedPaths {
+  std::vector<Path> paths;
+  PathLockTable::Held held;
+};
+
+class Resolver {
+ public:
+  // The arguments must outlive the object.
+  Resolver(const FileServices& services, NodeTable& nodes, RequestLoop& loop)
+      : services_(services), nodes_(nodes), loop_(loop) {}
+
+  // Returns the node of the current version, with a new reference. `thread` has made the system call.
+  Result<NodeInfo> look_up(Name name, pid_t thread);
+  // Errors: stale_handle for a directory that is gone, so that the kernel looks it up again.
+  Result<NodeInfo> describe(NodeId id);
+  // Like Tree::stat(), but includes the directories that have only unstored nodes.
+  Result<FileInfo> stat(PathView path);
+  // Call this after each open. If it `is_stale`, the kernel repeats the lookup and the open, but only once. That lookup
+  // therefore reads the file, and reserves the data.
+  void on_open(PathView path, pid_t thread, bool is_stale);
+
+  Result<LockedNode> lock(NodeId id, PathLockKind kind = PathLockKind::exact);
+  Result<LockedPaths> lock_names(std::initializer_list<Name> names, PathLockKind kind);
+
+ private:
+  Result<Path> path_of(Name name) const;
+  Result<PathLockTable::Held> acquire(std::span<const PathLockRequest> requests);
+  bool is_retrying(PathView path, pid_t thread);
+  std::optional<NodeInfo> reuse(const std::optional<Node>& node, const Result<FileInfo>& found);
+  Result<NodeInfo> look_up_locked(PathView path, pid_t thread);
+
+  const FileServices& services_;
+  NodeTable& nodes_;
+  RequestLoop& loop_;
+  PathLockTable locks_;
+  Mutex mutex_;
+  std::unordered_map<pid_t, Path> retries_ RAGFS_GUARDED_BY(mutex_);
+};
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,60 @@
+// Tree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling thread,
+// and tells the RequestLoop before every call that may block.
+//
+// Thread safety: all methods may be called from any thread. The instance's mounts must not change.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "ragfs/file_system.h"
+#include "ragfs/fs/mount_table.h"
+#include "ragfs/fuse/request_loop.h"
+
+namespace ragfs {
+class Instance;
+}
+
+namespace ragfs::fuse {
+
+// The context of one call to the storage. Its deadline leaves time to transfer `bytes`.
+Context call_context(uint64_t bytes = 0);
+
+class Tree {
+ public:
+  // The arguments must outlive the object.
+  Tree(Instance& instance, RequestLoop& loop);
+
+  // For calls that may block.
+  FileSystem& fs();
+
+  // As in FileSystem, except that a symlink is not followed, and has the kind `other`.
+  Result<FileInfo> stat(PathView path);
+  Result<std::vector<FileInfo>> read_dir(PathView path);
+  std::optional<std::vector<FileInfo>> try_read_dir(PathView path);
+  std::optional<Bytes> try_read(PathView path);
+  // Returns the final target of a symlink, relative to its directory. Errors: those of FileSystem::resolve().
+  Result<std::string> read_link(PathView path);
+
+  const FileSystemTraits& traits(PathView path) const;
+  // Whether the backend stores modes and given times. Those that only map keys to values do not.
+  bool stores_attributes(PathView path) const { return !traits(path).implicit_directories; }
+  uint64_t max_file_bytes(PathView path) const;
+  bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
+  // Rejects a path that can never be created, removed or renamed. Does no I/O.
+  Result<void> check_changeable(PathView path) const;
+
+ private:
+  const Mount* mount_of(PathView path) const;  // nullptr above the mounts
+  bool has_mounts_below(PathView path) const;
+  bool is_symlink(PathView path);
+
+  Instance& instance_;
+  RequestLoop& loop_;
+  const std::vector<Mount> mounts_;  // sorted by path
+  const Context hit_context_ = {};
+};
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,143 @@
+"""A mount loses nothing silently.
+
+A child process closes the descriptors that it inherits, which uploads their files. So no test starts one meanwhile.
+"""
+
+import contextlib
+import errno
+import mmap
+import os
+import re
+import signal
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from s3_servers import minio_process
+from support import reserved_port, run, wait_until
+
+pytestmark = pytest.mark.full
+
+
+@pytest.fixture
+def staging(tmp_path):
+    (tmp_path / "staging").mkdir(0o700)
+    return tmp_path / "staging"
+
+
+@pytest.fixture
+def small_staging(staging):
+    run(["mount", "-t", "tmpfs", "-o", "size=256k,mode=700", "none", staging])
+    yield
+    run(["umount", "--lazy", staging])
+
+
+@pytest.fixture
+def m(sqlite_root, mount, staging):
+    running = mount(sqlite_root, "--staging-dir", staging)
+    (running / "f").write_bytes(b"old")
+    return running
+
+
+@pytest.fixture
+def failing_writes(sqlite_root):
+    @contextlib.contextmanager
+    def scope():
+        with contextlib.closing(sqlite3.connect(sqlite_root.removeprefix("sqlite:"), timeout=60)) as database:
+            database.execute("CREATE TRIGGER fault BEFORE UPDATE ON files BEGIN SELECT abs(-1 << 63); END")
+            yield
+            database.execute("DROP TRIGGER fault")
+
+    return scope
+
+
+def kept_file(m) -> Path:
+    assert wait_until(lambda: "action=upload_failed path=/f " in m.log())
+    return Path(re.findall(r" kept=(\S+)", m.log())[-1])
+
+
+def test_close_reports_an_outage_and_keeps_the_data(tmp_path, s3_root, mount):
+    with reserved_port() as port:
+        with minio_process(tmp_path / "second", port):
+            m = mount(s3_root, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"})
+            descriptor = os.open(m / "f", os.O_WRONLY | os.O_CREAT)
+        os.write(descriptor, b"new")
+        with pytest.raises(OSError) as raised:
+            os.close(descriptor)
+        assert raised.value.errno == errno.EIO and kept_file(m).read_bytes() == b"new"
+
+
+def test_failure_that_a_shell_misses_shows_until_the_data_is_removed(m, failing_writes):
+    with failing_writes():
+        run(["sh", "-c", "echo new > f || true"], cwd=m.path)
+    assert (m / "f").read_bytes() == b"old"
+    assert m.json("stats")["fuse"]["ragfs_fuse_upload_errors_total"] > 0
+    m.stop()
+    m.start()
+    assert "uploads have failed" in m.ragfs("doctor", code=None)
+    assert kept_file(m).read_bytes() == b"new\n"
+    kept_file(m).unlink()
+    assert "uploads have failed" not in m.ragfs("doctor", code=None)
+
+
+@pytest.mark.parametrize("mode, expected", [("wb", b"N"), ("r+b", b"Nld"), ("ab", b"oldN")])
+def test_close_repeats_a_failed_fsync(m, failing_writes, staging, mode, expected):
+    with open(m / "f", mode, 0) as file, failing_writes():
+        file.write(b"N")
+        for _ in range(2):
+            with pytest.raises(OSError):
+                os.fsync(file)
+        assert b"N" in kept_file(m).read_bytes()
+    assert (m / "f").read_bytes() == expected
+    assert wait_until(lambda: not os.listdir(staging))
+
+
+def test_failed_upload_at_shutdown_sets_the_exit_code(m, failing_writes):
+    descriptor = os.open(m / "f", os.O_WRONLY)
+    os.write(descriptor, b"new")
+    with failing_writes():
+        assert m.stop() > 0
+    with pytest.raises(OSError):
+        os.close(descriptor)
+    assert kept_file(m).read_bytes() == b"new"
+
+
+def test_full_staging_disk(small_staging, m):
+    with open(m / "f", "wb", 0) as file, pytest.raises(OSError) as raised:
+        written = 0
+        for _ in range(100):
+            written += file.write(b"x" * 10_000)
+    assert raised.value.errno == errno.ENOSPC and (m / "f").read_bytes() == b"x" * written
+    with pytest.raises(OSError), open(m / "mapped", "w+b", 0) as file:
+        file.truncate(1 << 20)
+        with mmap.mmap(file.fileno(), 0) as mapped:
+            mapped.write(b"x" * (1 << 20))
+            mapped.flush()
+    assert (m / "mapped").read_text() == m.ragfs("cat", "/mapped")
+    assert "writes were lost" in m.ragfs("doctor", code=None)
+
+
+def test_limits_are_reported_before_close(m):
+    with open(m / "f", "r+b", 0) as file, pytest.raises(OSError) as raised:
+        os.pwrite(file.fileno(), b"x", 5 << 20)
+    assert raised.value.errno == errno.EFBIG
+    with pytest.raises(PermissionError):
+        os.open(m / ".path.ovlock", os.O_WRONLY | os.O_CREAT)
+
+
+def test_kill_leaves_only_flushed_states(root, mount, staging):
+    m = mount(root, "--staging-dir", staging)
+    (m / "replaced").write_bytes(b"old")
+    descriptors = [os.open(m / name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) for name in ("synced", "replaced", "new")]
+    os.write(descriptors[0], b"synced")
+    os.fsync(descriptors[0])
+    for descriptor in descriptors:
+        os.write(descriptor, b"unflushed")
+    m.stop(signal.SIGKILL)
+    for descriptor in descriptors:
+        with pytest.raises(OSError):
+            os.close(descriptor)
+    m.start()
+    assert {path.name: path.read_bytes() for path in m.path.iterdir()} == {"synced": b"synced", "replaced": b"old"}
+    assert os.listdir(staging) == []
