@@ -1,6 +1,5 @@
 // The `serve` command: runs the HTTP server in the foreground.
 #include <fmt/format.h>
-#include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sys/resource.h>
@@ -8,29 +7,21 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <initializer_list>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/log.h"
-#include "ragfs/base/log_value.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/long_running.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/server/http_server.h"
 #include "ragfs/server/reloader.h"
 
 namespace ragfs::cli {
 namespace {
-
-sigset_t signal_set(std::initializer_list<int> numbers) {
-  sigset_t signals;
-  sigemptyset(&signals);
-  for (const int number : numbers) sigaddset(&signals, number);
-  return signals;
-}
 
 Config with_options(Config config, const ServeOptions& options) {
   ServerConfig& server = config.server;
@@ -55,26 +46,14 @@ Result<Config> load_again(const Session& session, const ServeOptions& options) {
 // that backends need, before the server starts to evict connections.
 void fit_descriptor_limit(ServerConfig& config, Log& log) {
   constexpr rlim_t kReserved = 1024;  // descriptors left for backends and the cache
-  rlimit limit{};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
-  const rlimit raised{limit.rlim_max, limit.rlim_max};
-  if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) limit = raised;
-  const rlim_t usable = limit.rlim_cur - std::min(kReserved, limit.rlim_cur / 2);
+  const rlim_t limit = raise_descriptor_limit();
+  const rlim_t usable = limit - std::min(kReserved, limit / 2);
   if (usable >= static_cast<rlim_t>(config.max_connections)) return;
   config.max_connections = static_cast<int64_t>(usable);
   log.write(LogLevel::warn,
             fmt::format("server.max_connections: reduced to {}, because the process may open only {} files; "
                         "raise `ulimit -n`",
-                        usable, limit.rlim_cur));
-}
-
-// After glibc has freed a large block, it raises both thresholds, up to 32 and 64 MiB. Each worker's arena then keeps
-// that much freed memory. Setting the thresholds turns the adjustment off.
-void limit_retained_memory() {
-#ifdef __GLIBC__
-  ::mallopt(M_MMAP_THRESHOLD, 2 << 20);
-  ::mallopt(M_TRIM_THRESHOLD, 4 << 20);
-#endif
+                        usable, limit));
 }
 
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and
@@ -117,15 +96,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   // The usual hints for these error codes are about paths and the configuration's syntax.
   if (!server) return console.report("serve", server.error(), /*hint=*/"");
   server::Reloader reloader(**instance, **server, config);
-  for (const std::string& warning : (*instance)->warnings()) log.write(LogLevel::warn, warning);
-  if (!config.server.read_only) {
-    for (const std::string& warning : (*instance)->backend_warnings()) log.write(LogLevel::warn, warning);
-  }
-  for (const CacheMountReport& mount : (*instance)->cache_report().mounts) {
-    if (!mount.coordination) continue;
-    log.write(LogLevel::info, fmt::format("action=coordination mount={} mode={}", log_value(mount.path),
-                                          mode_name(mount.coordination->mode)));
-  }
+  log_startup(**instance, config.server.read_only);
   log.write(LogLevel::info,
             fmt::format("action=server_started url={} version={} pid={}", (*server)->url(), RAGFS_VERSION, ::getpid()));
   if (console.json()) {

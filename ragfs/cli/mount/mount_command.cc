@@ -1,0 +1,74 @@
+#include "ragfs/cli/mount/mount_command.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <filesystem>
+#include <memory>
+
+#include "ragfs/base/features.h"
+#include "ragfs/cli/options/url.h"
+#include "ragfs/cli/output/text.h"
+
+namespace ragfs::cli {
+namespace {
+
+constexpr std::string_view kMountFlags[] = {"ro", "allow_other", "exec", "noexec", "noatime", "nodev", "nosuid"};
+// These are meant for mount(8) itself, or are added without the user's request. In particular, `rw` must not make an
+// ov.conf writable, and `suid` would let any writer of the storage become root.
+constexpr std::string_view kImplicitFstabOptions[] = {"rw",     "dev",  "suid",  "defaults", "auto",    "noauto",
+                                                      "nofail", "user", "users", "_netdev",  "relatime"};
+
+}  // namespace
+
+void add_mount_command(Session& session, const TopLevelCommandAdder& add_command) {
+  const auto options = std::make_shared<MountCommandOptions>();
+  const auto run = [&session, options] {
+    options->read_only |= std::erase(options->flags, "ro") > 0;
+    options->allow_other |= std::erase(options->flags, "allow_other") > 0;
+    if constexpr (feature::kFuse.built) return run_mount(session, *options);
+    return session.console().report("mount", ErrorCode::not_supported, feature::kFuse.missing_message());
+  };
+  CLI::App* mount = add_command("mount", "show the tree in a local directory, through FUSE",
+                                "examples:\n  ragfs --root s3://bucket/prefix mount ~/context\n"
+                                "  ragfs -c ragfs.yaml mount --background --read-only /mnt/context\n"
+                                "Stop it with `umount DIR`, SIGTERM or Ctrl-C. See docs/guides/mount.md.",
+                                run);
+  mount->add_option("DIR", options->directory, "the mount point: an empty local directory")->required();
+  mount->add_flag("--background", options->background, "return when the mount is ready, and log to a file");
+  mount->add_flag("--read-only", options->read_only, "reject all changes; the default for an ov.conf");
+  mount->add_flag("--read-write", options->read_write, "allow changes with an ov.conf; OpenViking does not index them");
+  mount->add_flag("--allow-other", options->allow_other, "let other users access the files, as their modes permit");
+  mount
+      ->add_option("--staging-dir", options->staging_directory,
+                   "holds changes until their upload (default: ~/.local/state/ragfs/staging)")
+      ->type_name("DIR");
+  const std::vector<std::string> flags(std::begin(kMountFlags), std::end(kMountFlags));
+  mount->add_option("-o,--options", options->flags, "flags of mount(8), such as noexec,noatime")
+      ->type_name("FLAGS")
+      ->delimiter(',')
+      ->allow_extra_args(false)
+      ->check(CLI::IsMember(flags).description(""));
+}
+
+std::vector<std::string> translate_fstab_arguments(std::vector<std::string> arguments) {
+  if (arguments.size() != 4 || arguments[2] != "-o") return arguments;
+  const std::string& source = arguments[0];
+  const bool is_url = !url_scheme(source).empty() || source.starts_with("sqlite:");
+  if (!is_url && !source.starts_with('/')) return arguments;  // a command or an option
+  std::error_code ignored;
+  const bool is_root = is_url || std::filesystem::is_directory(source, ignored);
+  std::vector<std::string> command = {is_root ? "--root" : "--config", source, "mount", "--background", arguments[1]};
+  for (const std::string_view option : split_text(arguments[3], ',')) {
+    std::string name(option.substr(0, option.find('=')));
+    if (name.empty() || name.starts_with("x-") || std::ranges::count(kImplicitFstabOptions, name) > 0) continue;
+    if (std::ranges::count(kMountFlags, option) > 0) {
+      command.push_back("--options=" + name);
+    } else {
+      std::ranges::replace(name, '_', '-');
+      command.push_back("--" + name + std::string(option.substr(name.size())));
+    }
+  }
+  return command;
+}
+
+}  // namespace ragfs::cli
