@@ -44,8 +44,8 @@ const Section& s3_fields() {
           field("auto_detect_content_type", &S3Section::auto_detect_content_type)
               .help("Set the content type of an object from its file name extension."),
           field("confirm_writes", &S3Section::confirm_writes)
-              .help("Fetch the modification time after a write, so that the cache can store the file. If false, a "
-                    "write needs one request fewer, and the next read is a miss."),
+              .help("Determine the modification time of a write, so that the cache can store the file. Some writes "
+                    "need a HEAD for that. If false, none does, and the next read is a miss."),
           field("server_side_encryption", &S3Section::server_side_encryption)
               .help("Encryption to request for new objects: `AES256` (SSE-S3), `aws:kms` or `aws:kms:dsse`; empty: "
                     "`$RAGFS_S3_SERVER_SIDE_ENCRYPTION`, otherwise the bucket's default."),

@@ -83,7 +83,8 @@ class Bucket {
   Result<std::optional<ObjectMeta>> parse_head(Result<S3Response> response) const;
   struct Content {
     Bytes data;
-    ObjectMeta meta;  // of the whole object, also for a range
+    ObjectMeta meta;             // of the whole object, also for a range
+    bool range_ignored = false;  // the store has sent more than the range
   };
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
   Result<ListingPage> parse_list(Result<S3Response> response) const;
@@ -187,6 +188,7 @@ class Bucket {
     Result<S3Response> response;
     ObjectMeta meta;
     bool confirm = true;  // see PutOptions
+    WriteTimes::Derived time = {};
   };
   // Returns for each write whether it can be sent.
   std::vector<Result<void>> prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const;
@@ -198,7 +200,7 @@ class Bucket {
                                               const std::string& upload_id) const;
   // Sends a put that exceeds S3Config::part_bytes as a multipart upload.
   SentWrite send_large(TrackedCall& call, const Put& put) const;
-  // Returns the outcome of each write. Sends a HEAD where the modification time is needed.
+  // Returns the outcome of each write. Sends a HEAD where the modification time is needed and cannot be derived.
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
   PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;

@@ -217,8 +217,11 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
     sent.push_back({fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
     small.push_back(i);
   }
+  WriteTimes& times = endpoint_->write_times;
+  std::vector<int64_t> sent_ns(small.size());
   const auto make_request = [&](size_t n) {
     const Put& put = puts[small[n]];
+    sent_ns[n] = times.earliest_ns(Clock::system().monotonic_ns());
     S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
     const std::string write_ids = put.key.ends_with('/') ? "" : new_write_ids(put.options);
     request.headers = write_headers(put.options, write_ids);
@@ -227,7 +230,12 @@ std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::ve
     return request;
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
-    sent[small[n]].response = std::move(response);
+    SentWrite& write = sent[small[n]];
+    if (write.confirm && response && response->ok() && !response->listed && !response->has_unknown_attempt) {
+      const int64_t date_ns = parse_http_time(response->http.header("date"));
+      write.time = times.derive(sent_ns[n], date_ns, Clock::system().monotonic_ns());
+    }
+    write.response = std::move(response);
     return {};
   };
   if (!small.empty()) {
@@ -247,7 +255,8 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
   std::vector<size_t> to_check;
   for (size_t i = 0; i < sent.size(); ++i) {
     const Result<S3Response>& response = sent[i].response;
-    if (response && response->ok() && config().confirm_writes && sent[i].confirm) to_check.push_back(i);
+    const bool needs_head = config().confirm_writes && sent[i].confirm && sent[i].time.needs_head;
+    if (response && response->ok() && needs_head) to_check.push_back(i);
   }
   send_all(
       ctx, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
@@ -269,8 +278,11 @@ Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
   }
   sent.meta.etag = stored_etag(response);
   // The write succeeded, even if the HEAD failed or saw another version.
-  if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) return current;
-  sent.meta.exact = false;
+  if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) {
+    endpoint_->write_times.on_head(sent.time, (*current)->mtime_ns);
+    return current;
+  }
+  sent.meta.exact = !sent.time.needs_head;
   sent.meta.mtime_ns = response.listed ? response.listed->mtime_ns : parse_http_time(response.http.header("date"));
   return sent.meta;
 }

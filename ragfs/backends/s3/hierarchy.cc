@@ -67,6 +67,7 @@ std::vector<std::string> conflicting_keys(const std::string& key, size_t base_by
 void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response) {
   StoreFeatures& features = endpoint.features;
   endpoint.has_responded = true;
+  endpoint.write_times.on_response(parse_http_time(response.http.header("date")), Clock::system().monotonic_ns());
   const std::string_view server = response.http.header("server");
   if (server == "AmazonS3") features.is_aws = true;
   if (server == "AmazonS3" || server.starts_with("MinIO") || server.starts_with("SeaweedFS")) {

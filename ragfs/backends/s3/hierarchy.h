@@ -19,7 +19,7 @@
 
 namespace ragfs::s3 {
 
-// Records in StoreFeatures what the headers of a response show. A proxy may replace the Server header, so that header
+// Records in `endpoint` what the headers of a response show. A proxy may replace the Server header, so that header
 // only saves requests.
 void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response);
 

@@ -28,6 +28,7 @@
 #include "ragfs/backends/s3/s3_stats.h"
 #include "ragfs/backends/s3/s3_xml.h"
 #include "ragfs/backends/s3/store_features.h"
+#include "ragfs/backends/s3/write_times.h"
 #include "ragfs/clients/s3/credentials.h"
 #include "ragfs/clients/s3/session_pool.h"
 #include "ragfs/fs/tracked_call.h"
@@ -47,6 +48,7 @@ struct Endpoint {
   std::atomic<int64_t> clock_offset_s{0};  // the store's clock minus the local clock
   std::atomic<bool> has_responded{false};  // an HTTP response has arrived, with any status
   StoreFeatures features;
+  WriteTimes write_times;
   HttpSessionPool sessions;
   Pacer pacer;
   S3Stats stats;

@@ -2,7 +2,7 @@
 //
 // Each file is one object. A directory exists while it contains a key or has a marker object "dir/". Parent directories
 // are neither required nor created, so a write is one PUT. KeyLookup may check the path before it, and a HEAD may
-// follow it (S3Config::confirm_writes).
+// follow it (write_times.h).
 //
 // Whole-file writes and copies are atomic for readers; renames are not. Appends and partial writes rewrite the whole
 // object, which makes s3fs a poor fit for files with frequent appends. If a name is both a non-empty object and a
