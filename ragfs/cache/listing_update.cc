@@ -1,6 +1,7 @@
 #include "ragfs/cache/listing_update.h"
 
 #include <algorithm>
+#include <ranges>
 #include <string>
 
 #include "ragfs/base/hash.h"
@@ -67,7 +68,8 @@ void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const Mo
 ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
     : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
-  if (!traits.object_store || !domain.tiers().has_memory_tier() || path.is_root() || !mount.serves(path)) return;
+  if (!traits.object_store || !domain.tiers().has_memory_tier() || path.is_root()) return;
+  if (!mount.serves(is_lock_file_name(path.name()) ? path.parent() : path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path))
@@ -82,7 +84,7 @@ bool ListingUpdate::collect() {
   for (size_t depth = 1; depth <= path_.depth(); ++depth) {
     const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
     const PathView dir = child.parent();
-    if (is_internal_name(child.name())) return false;
+    if (is_internal_name(child.name()) && !(child == path_ && is_lock_file_name(child.name()))) return false;
     if (!mount_.serves(dir)) {
       absent_at_ns_.reset();
       continue;
@@ -119,9 +121,19 @@ bool ListingUpdate::was_alone_in(PathView dir) const {
   return target.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
 }
 
+bool ListingUpdate::may_store(Stamp commit) const {
+  return before_.epoch != 0 && commit.epoch == before_.epoch && log_.last_gap_or_foreign_mark() <= before_.position;
+}
+
+void ListingUpdate::restamp(const Context& ctx, const Listing& listing, Stamp commit) {
+  const CachePath dir = mount_.cache_path(listing.dir);
+  const CacheHit& old = *listing.cached;
+  if (domain_.near() == nullptr) return domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
+  store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
+}
+
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
-  if (before_.epoch == 0 || commit.epoch != before_.epoch) return false;
-  if (log_.last_gap_or_foreign_mark() > before_.position) return false;
+  if (!may_store(commit)) return false;
   if (!listings_.empty() && listings_.back().child == path_) {
     // The store may now have both a file and a directory of this name.
     const std::optional<FileInfo>& old = listings_.back().old_entry;
@@ -132,12 +144,7 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
     RAGFS_PAUSE_POINT("listing_update.before_store");
     const CachePath dir = mount_.cache_path(listing.dir);
     if (listing.old_entry && listing.child != path_) {
-      const CacheHit& old = *listing.cached;
-      if (domain_.near() == nullptr) {
-        domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
-      } else {
-        store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
-      }
+      restamp(ctx, listing, commit);
       continue;
     }
     std::vector<FileInfo> entries;
@@ -163,6 +170,20 @@ void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns)
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With Context::expects_absent, the backend has not looked for keys below the path.
   store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+}
+
+void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {
+  if (!may_store(commit)) return;
+  bool child_exists = exists;  // a key is known to remain at or below `listing.child`
+  for (const Listing& listing : listings_ | std::views::reverse) {
+    if (!listing.cached) continue;
+    if (!was_alone_in(listing.dir)) return;
+    const size_t entries = ListingView::parse(listing.cached->envelope.payload)->size();
+    const bool dir_exists = child_exists || entries > (listing.old_entry ? 1U : 0U);
+    const bool is_unchanged = listing.child == path_ ? dir_exists : child_exists && listing.old_entry.has_value();
+    if (is_unchanged) restamp(ctx, listing, commit);
+    child_exists = dir_exists;
+  }
 }
 
 }  // namespace ragfs

@@ -7,6 +7,9 @@
 // A listing from before another node's mark is not updated. That node may take over this one's cache directory, and
 // would then trust the new stamp. Only this process's memory is used, because the lookups must not block.
 // Removals are not covered: they may also remove ancestors or uncover hidden keys.
+//
+// A lock file is not listed, so it changes a listing only if a directory appears or disappears with it. The listings
+// that are known to be unaffected are kept. Otherwise a write's own lock would discard them just before the write.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -33,6 +36,8 @@ class ListingUpdate {
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
   // Also stores the empty listing of the new directory. `began_ns`: DomainClock::now_ns() before the backend call.
   void on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns);
+  // Replaces these two after any mutation of a lock file. `exists`: the mutation has certainly left the file in place.
+  void on_lock_file(const Context& ctx, Stamp commit, bool exists);
 
  private:
   struct Listing {
@@ -46,6 +51,10 @@ class ListingUpdate {
   // False if a listing shows that an ancestor is not a directory, or if a name is not listed like others.
   bool collect();
   bool may_update(const EnvelopeInfo& listing) const;
+  // False if the view may have missed a change since the constructor.
+  bool may_store(Stamp commit) const;
+  // Stores the cached listing unchanged.
+  void restamp(const Context& ctx, const Listing& listing, Stamp commit);
   // True if only this mutation has changed the listing of `dir` since the constructor.
   bool was_alone_in(PathView dir) const;
   // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.

@@ -10,6 +10,7 @@
 #include "ragfs/cache/listing_update.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/lock_expiry.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -140,12 +141,13 @@ class WritePath::Write {
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
     if (Result<void> locked = mutation_.lock(deadline); !locked) return locked;
-    if (adds_entry) {
+    is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
+    if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
-      if (!ctx_.bypass_cache) collect_hints(changes.front().path);
+      if (adds_entry && !ctx_.bypass_cache) collect_hints(changes.front().path);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
-    return mutation_.begin(has_content || proves_existence, deadline);
+    return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);
   }
 
   void collect_hints(PathView target) {
@@ -172,7 +174,9 @@ class WritePath::Write {
   void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
     const std::optional<Stamp> commit = mutation_.undisturbed_commit();
     if (!commit) return;
-    if constexpr (std::same_as<R, Result<WriteResult>>) {
+    constexpr bool kWroteFile = std::same_as<R, Result<WriteResult>>;
+    if (is_lock_file_) return listings_->on_lock_file(ctx_, *commit, /*exists=*/kWroteFile);
+    if constexpr (kWroteFile) {
       listings_->on_written(ctx_, result->meta, *commit);
     } else {
       listings_->on_mkdir(ctx_, *commit, began_ns);
@@ -199,7 +203,8 @@ class WritePath::Write {
   WritePath& writes_;
   const Context& ctx_;
   Mutation mutation_;
-  std::optional<ListingUpdate> listings_;  // for one file write or mkdir in an object store
+  std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
+  bool is_lock_file_ = false;
   bool was_absent_ = false;
   bool was_file_ = false;
   bool had_parent_ = false;
@@ -224,9 +229,9 @@ Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::str
 }
 
 Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
-  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
-    return backend_.write_from(locked, path, source, flag);
-  });
+  Write write(*this, ctx, plan_file(path));
+  return write.run(
+      path, [&](const Context& locked) { return backend_.write_from(write.hinted(locked), path, source, flag); });
 }
 
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -252,6 +257,12 @@ FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
   return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
     return backend_.touch(locked, path);
+  });
+}
+
+FlaggedResult<void> WritePath::set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+    return backend_.set_mtime(locked, path, mtime_ns);
   });
 }
 

@@ -70,6 +70,48 @@ TEST_F(S3ListingUpdates, OwnWritesNeedNoNewListing) {
   compare({"/", "/a", "/a/d"});
 }
 
+TEST_F(S3ListingUpdates, WritesWithoutAHeadReturnTheStoredVersion) {
+  write(*ours, "/d/f");
+  compare({"/d"});
+  const Deadline until = Deadline::in_ms(120'000);
+  for (int without_head = 0; without_head < 20;) {
+    ASSERT_FALSE(until.expired());
+    FileMeta meta;
+    const auto overwrite = [&] { meta = ours->write(ctx, P("/d/f"), "x", 0, WriteFlag::create).value().meta; };
+    if (count_requests(overwrite) == 1) ++without_head;
+    ASSERT_EQ(meta.version, fs->version(ctx, P("/d/f")).value());
+    compare({"/d"});
+  }
+}
+
+TEST_F(S3ListingUpdates, SurviveALockFileUnlessADirectoryDependsOnIt) {
+  const auto lock = [&](const std::string& dir) { write(*ours, dir + "/.path.ovlock"); };
+  const auto unlock = [&](const std::string& dir) {
+    const std::string file = dir + "/.path.ovlock";
+    EXPECT_TRUE(ours->compare_and_remove(ctx, P(file), "x").value());
+  };
+  put("/a/d/f", "x");
+  compare({"/", "/a", "/a/d"});
+  lock("/a/d");
+  write(*ours, "/a/d/g");
+  unlock("/a/d");
+  EXPECT_EQ(compare({"/", "/a", "/a/d"}), 0U);
+
+  lock("/a/new/d");
+  compare({"/", "/a", "/a/new"});
+  EXPECT_EQ(describe(*ours, "/a/new/d"), "");
+  unlock("/a/new/d");
+  EXPECT_EQ(compare({"/"}), 0U);
+  compare({"/a", "/a/new", "/a/new/d"});
+
+  ASSERT_TRUE(ours->remove(ctx, P("/a/d/g")));
+  compare({"/", "/a", "/a/d"});
+  lock("/a/d");
+  interleave(
+      "mutation.before_backend", [&] { unlock("/a/d"); }, [&] { EXPECT_TRUE(theirs->remove(ctx, P("/a/d/f"))); });
+  compare({"/", "/a", "/a/d"});
+}
+
 // The parameter is the kind of log.
 class S3ListingUpdatesByLog : public S3ListingUpdates, public ::testing::WithParamInterface<std::string> {
  protected:
