@@ -14,7 +14,7 @@ namespace ragfs {
 
 struct PrefetchConfig {
   bool enabled = false;
-  bool remote_abstracts_only = false;              // prefetch only abstracts, and only from remote backends
+  bool defaults_only = false;                      // only abstracts and siblings, and only from remote backends
   uint32_t concurrency = 2;                        // number of prefetch threads
   size_t max_queued = 256;                         // queued tasks; low priorities are dropped first
   size_t max_objects = 16;                         // backend reads per task; 4 to 256

@@ -17,6 +17,7 @@ constexpr std::string_view kOverview = ".overview.md";
 constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for this long counts as waste
 constexpr uint64_t kMinHotReads = 2;       // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
+constexpr size_t kListingsAhead = 2;  // of the directory whose files are being read
 
 std::optional<Path> child_path(PathView directory, std::string_view name) {
   Result<Path> path = Path::join(directory, name);
@@ -50,7 +51,8 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& ti
       hints_(hints),
       executor_(executor),
       predicts_(predicts(mount, executor.config())),
-      predicts_all_(predicts_ && !executor.config().remote_abstracts_only),
+      predicts_all_(predicts_ && !executor.config().defaults_only),
+      predicts_siblings_(predicts_ && mount.backend().traits().object_store),
       cooldown_(executor.config().cooldown_ms) {}
 
 // All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
@@ -100,6 +102,8 @@ void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_t
   count(CacheCounter::prefetch_hit);
   yield_.record_use(note.reason);
   if (note.marked && may_trigger) continue_sequence(path);
+  if (may_trigger && note.reason == static_cast<uint8_t>(Reason::sibling))
+    detect_siblings(path, /*was_prefetched=*/true);
 }
 
 void ReadAhead::on_miss(PathView path, bool may_trigger) {
@@ -107,6 +111,7 @@ void ReadAhead::on_miss(PathView path, bool may_trigger) {
   count_waste(path, ObjectKind::file);
   // A reader that joins a running prefetch counts as a miss, but the prediction was right.
   if (may_trigger && path.name() == kAbstract) yield_.record_use(static_cast<size_t>(Reason::abstract));
+  if (may_trigger && predicts_siblings_) detect_siblings(path, /*was_prefetched=*/false);
   if (!may_trigger || !predicts_all_ || throttled()) return;
   detect_sequence(path);
   enter_scope(path);
@@ -118,6 +123,7 @@ void ReadAhead::on_listing_hit(PathView path) {
 
 void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
   if (!predicts_ || throttled()) return;
+  if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
   if (predicts_all_) enter_scope(path);
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!try_trigger(Trigger::listing, path)) return;
@@ -161,6 +167,19 @@ void ReadAhead::detect_sequence(PathView path) {
   if (before.empty() || !may_read(path, ObjectKind::file) || !try_trigger(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high, [this, at = Path(directory), before = std::move(before),
                                   name = std::string(path.name())] { read_sequence(at, before, name); });
+}
+
+void ReadAhead::detect_siblings(PathView path, bool was_prefetched) {
+  if (path.is_root() || path.name().starts_with('.')) return;
+  const PathView directory = path.parent();
+  const auto stride = static_cast<uint32_t>(executor_.config().max_objects / 2);
+  const bool is_due = siblings_.on_read(id_of(directory, ObjectKind::listing), id_of(path, ObjectKind::file),
+                                        was_prefetched, stride, now_ms());
+  if (!is_due || !may_read(path, ObjectKind::file) || !try_trigger(Trigger::sibling, path)) return;
+  submit(PrefetchPriority::high, [this, at = Path(path)] { read_around(at, ObjectKind::file, Reason::sibling); });
+  if (directory.is_root() || !siblings_.was_listed(id_of(directory.parent(), ObjectKind::listing))) return;
+  submit(PrefetchPriority::normal,
+         [this, at = Path(directory)] { read_around(at, ObjectKind::listing, Reason::listing); });
 }
 
 void ReadAhead::continue_sequence(PathView path) {
@@ -272,6 +291,27 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
   // A read of the middle file starts the next prefetch, before the reader reaches the end of this one.
   if (!items.empty()) items[items.size() / 2].marked = true;
   read_items(items, PrefetchPriority::high);
+}
+
+// Looks in both directions, because ripgrep reads a directory backward. The part that has been read is already cached.
+void ReadAhead::read_around(PathView path, ObjectKind kind, Reason reason) {
+  if (!is_worthwhile(reason)) return;
+  const SharedListing listing = listing_of(Path(path.parent()), reason);
+  if (listing == nullptr) return;
+  const auto at = static_cast<size_t>(std::ranges::find(*listing, path.name(), &FileInfo::name) - listing->begin());
+  const bool wants_files = kind == ObjectKind::file;
+  std::vector<Item> items;
+  const auto add = [&](const FileInfo& entry) {
+    const bool is_small_file = is_readable_file(entry) && entry.size <= mount_.policy().config().max_file_size_bytes;
+    if (entry.name.starts_with('.') || !(wants_files ? is_small_file : is_plain_directory(entry))) return;
+    if (auto sibling = child_path(path.parent(), entry.name)) items.push_back({*std::move(sibling), kind, reason});
+  };
+  const size_t reach = wants_files ? executor_.config().max_objects : kListingsAhead;
+  for (size_t distance = 1; distance <= reach && at < listing->size(); ++distance) {
+    if (at + distance < listing->size()) add((*listing)[at + distance]);
+    if (distance <= at) add((*listing)[at - distance]);
+  }
+  read_items(items, wants_files ? PrefetchPriority::high : PrefetchPriority::normal);
 }
 
 void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview) {

@@ -4,9 +4,10 @@
 // - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
 // - a tree: the `.abstract.md` of its directories;
 // - two consecutive files of a directory: the following files, and more once half of those have been read;
+// - in an object store, several files of a listed directory: their siblings, and the listings beside that directory;
 // - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
 // - a miss or a listing in a scope: the scope's hot keys, which are its most frequently read entries (hot_keys.h).
-// By default, only the abstracts of remote backends are prefetched (PrefetchConfig::remote_abstracts_only).
+// By default, only the abstracts and siblings of remote backends are prefetched (PrefetchConfig::defaults_only).
 // Prefetches are ordinary fills, but count neither as hits nor as misses. Their entries are evicted first until they
 // are read (store/memory/s3_fifo.h). Predictions that have rarely been used are suspended (prefetch_yield.h).
 // Each prefetched entry is remembered until it is read (a use), or is changed, evicted or unread for too long (waste).
@@ -22,11 +23,12 @@
 #include "ragfs/cache/cooldown_table.h"
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
-#include "ragfs/cache/path_hints.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
 #include "ragfs/cache/prefetch/sequential_reads.h"
+#include "ragfs/cache/prefetch/sibling_reads.h"
 #include "ragfs/cache/prefetch/unread_prefetches.h"
+#include "ragfs/cache/stats/path_hints.h"
 
 namespace ragfs {
 
@@ -41,7 +43,7 @@ class ReadAhead {
 
   // True if the accesses to `mount` trigger prefetches.
   static bool predicts(const MountState& mount, const PrefetchConfig& config) {
-    return config.enabled && (!config.remote_abstracts_only || is_remote(mount.backend().traits()));
+    return config.enabled && (!config.defaults_only || is_remote(mount.backend().traits()));
   }
 
   // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false; the read then
@@ -83,11 +85,12 @@ class ReadAhead {
   // A task reads at most PrefetchConfig::max_objects entries from the backend. It looks up this many times as many,
   // because some are already cached.
   static constexpr size_t kCandidatesPerObject = 4;
-  enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree };
+  enum class Trigger : uint8_t { listing = 1, sequence, overview, scope, tree, sibling };
   // Why an entry is prefetched. The share of used prefetches is tracked per reason. `abstract`, `overview`, `listing`:
   // that entry of a directory that was just listed as a subdirectory. `sequence`: files are being read in order.
   // `named`: an overview names the entry. `hot`: it is a hot key of a scope being read. `warm`: warm() requested it.
-  enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
+  // `sibling`: the files of its directory are being read in turn.
+  enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm, sibling };
   struct Item {
     Path path;
     ObjectKind kind = ObjectKind::file;
@@ -127,6 +130,7 @@ class ReadAhead {
   void count_use(PathView path, UnreadPrefetches::Note note, bool may_trigger);
   void on_overview(PathView path, const Bytes& payload);
   void detect_sequence(PathView path);
+  void detect_siblings(PathView path, bool was_prefetched);
   void continue_sequence(PathView path);
   void enter_scope(PathView path);  // prefetches the hot keys of the path's scope, once per cooldown
 
@@ -137,6 +141,8 @@ class ReadAhead {
   // Prefetches the files that follow `name` in the listing, provided that `before`, the file read previously, directly
   // precedes `name`. `before` is empty if the sequence is already established.
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
+  // Prefetches the files, or the listings of the directories, that are nearest to `path` in its parent's listing.
+  void read_around(PathView path, ObjectKind kind, Reason reason);
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
@@ -169,12 +175,14 @@ class ReadAhead {
   PathHints& hints_;  // by hint_key(): 1 if the last prefetch was futile
   PrefetchExecutor& executor_;
   const bool predicts_;      // false: only warm() prefetches
-  const bool predicts_all_;  // false: only abstracts are predicted
+  const bool predicts_all_;  // false: only abstracts and siblings are predicted
+  const bool predicts_siblings_;
   std::atomic<bool> stopped_{false};
   CooldownTable cooldown_;
   UnreadPrefetches unread_;
   PrefetchYield yield_;
   SequentialReads sequences_;
+  SiblingReads siblings_;
   std::atomic<int64_t> swept_ms_{0};  // when expire_unread() last scanned unread_
 };
 

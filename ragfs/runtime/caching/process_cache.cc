@@ -59,7 +59,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
   out.default_ttl_ms = cache.effective_ttl_seconds() * 1000;
   out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
-  out.prefetch.remote_abstracts_only = !cache.prefetch.enabled.has_value();
+  out.prefetch.defaults_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
   out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);

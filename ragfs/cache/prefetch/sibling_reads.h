@@ -1,0 +1,59 @@
+// SiblingReads: detects that the files of a listed directory are being read in turn, in any order.
+//
+// That is how a copy, tar or ripgrep reads a tree. It takes three different files in quick succession, or only one if
+// prefetched siblings were used a moment ago, because the reader has then come from the previous directory.
+// The table has a fixed size. A directory that loses its slot is not detected until it is listed again.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <utility>
+
+#include "ragfs/base/sync.h"
+
+namespace ragfs {
+
+// Directories and files are identified by hashes of their paths.
+class SiblingReads {
+ public:
+  void on_listing(uint64_t directory) {
+    const MutexLock lock(mutex_);
+    slots_[directory % kSlots] = {.directory = directory};
+  }
+  bool was_listed(uint64_t directory) const {
+    const MutexLock lock(mutex_);
+    return slots_[directory % kSlots].directory == directory;
+  }
+
+  // Records a miss, or the first read of a prefetched sibling. Returns true if the files around it should be
+  // prefetched: at the detection, and then after every `stride` reads.
+  bool on_read(uint64_t directory, uint64_t file, bool was_prefetched, uint32_t stride, int64_t now_ms) {
+    const MutexLock lock(mutex_);
+    if (was_prefetched) in_use_until_ms_ = now_ms + kMaxPauseMs;
+    Slot& slot = slots_[directory % kSlots];
+    if (slot.directory != directory || std::exchange(slot.last_file, file) == file) return false;
+    if (now_ms >= slot.active_until_ms) slot.reads_left = now_ms < in_use_until_ms_ ? 1 : kReadsToDetect;
+    slot.active_until_ms = now_ms + kMaxPauseMs;
+    if (--slot.reads_left > 0) return false;
+    slot.reads_left = stride;
+    return true;
+  }
+
+ private:
+  static constexpr size_t kSlots = 4'096;
+  static constexpr uint32_t kReadsToDetect = 3;
+  static constexpr int64_t kMaxPauseMs = 1'000;
+  struct Slot {
+    uint64_t directory = 0;
+    uint64_t last_file = 0;
+    int64_t active_until_ms = 0;
+    uint32_t reads_left = 0;  // until the next prefetch
+  };
+
+  mutable Mutex mutex_;
+  std::array<Slot, kSlots> slots_ RAGFS_GUARDED_BY(mutex_);
+  int64_t in_use_until_ms_ RAGFS_GUARDED_BY(mutex_) = 0;
+};
+
+}  // namespace ragfs
