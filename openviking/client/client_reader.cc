@@ -7,6 +7,7 @@
 #include <deque>
 #include <utility>
 
+#include "ragfs/backends/local/local_root.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 
@@ -167,6 +168,18 @@ ClientResult<Bytes> ClientReader::read(const Context& ctx, std::string_view path
                           ClientOp::read);
 }
 
+ClientResult<FileContent> ClientReader::read_file(const Context& ctx, std::string_view path) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved)
+    return std::unexpected(std::move(resolved.error()));
+  return to_client_result(location.mount.file_system->read_file(ctx, location.in_mount()), location, ClientOp::read);
+}
+
+bool ClientReader::is_in_object_store(std::string_view path) const {
+  ResolvedPath location;
+  return resolver_.resolve(path, ClientOp::read, location) && location.mount.file_system->traits().object_store;
+}
+
 ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::stat, location); !resolved)
@@ -251,9 +264,16 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
     // A path that is invalid or outside all mounts contains no file, so it excludes nothing.
     options.exclude_path = is_valid ? std::string(excluded.path.text()) : std::string();
   }
-  if (location.mount.file_system->traits().ripgrep_semantics) {
-    if (!global_ignore_) return list_error(global_ignore_.error(), location);
-    if (!global_ignore_->empty()) options.global_ignore = &*global_ignore_;
+  Result<GlobalIgnore> ignore;
+  if (location.mount.file_system->traits().ripgrep_semantics) ignore = global_ignore_.read();
+  if (!ignore) return list_error(ignore.error(), location);
+  if (!ignore->rules.empty()) {
+    for (const MountedBackend& mounted : instance_.backends()) {
+      const LocalRoot* const root = mounted.backend->services().local_root;
+      if (root == nullptr || mounted.path != location.mount.path.text()) continue;
+      ignore->mount_dir = root->path() + (root->path().ends_with('/') ? "" : "/");
+      options.global_ignore = &*ignore;
+    }
   }
   std::vector<GrepMatch> matches;
   uint64_t bytes = 0;

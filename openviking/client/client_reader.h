@@ -50,6 +50,9 @@ class ClientReader {
   std::optional<ClientError> try_not_found(const Context& ctx, std::string_view path, ReadCall call);
 
   ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
+  // A whole file together with its version.
+  ClientResult<FileContent> read_file(const Context& ctx, std::string_view path);
+  bool is_in_object_store(std::string_view path) const;
   ClientResult<FileInfo> stat(const Context& ctx, std::string_view path);
   ClientResult<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
   ClientResult<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);
@@ -77,7 +80,7 @@ class ClientReader {
   const Instance& instance_;
   MountTable& table_;
   const PathResolver resolver_;
-  const Result<IgnoreRules> global_ignore_ = read_global_ignore();
+  const GlobalIgnoreFile global_ignore_;
 };
 
 }  // namespace ragfs::openviking

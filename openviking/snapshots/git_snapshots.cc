@@ -8,8 +8,10 @@
 
 #include "openviking/snapshots/git_names.h"
 #include "openviking/snapshots/snapshot_filter.h"
+#include "openviking/snapshots/snapshot_index.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/cache/read_executor.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
@@ -19,6 +21,8 @@ namespace {
 constexpr size_t kShortOidDigits = 12;
 constexpr size_t kMaxReadBatchFiles = 64;
 constexpr uint64_t kMaxReadBatchBytes = 16 << 20;
+constexpr size_t kParallelReads = 32;
+constexpr size_t kMinIndexedFiles = 8;  // fewer files are read as fast as the index
 // Upstream's limits for a log with paths.
 constexpr size_t kMaxLogPaths = 32;
 constexpr size_t kMaxLogPathDepth = 64;
@@ -30,6 +34,22 @@ bool is_absent(const ClientError& error) {
 
 std::unexpected<ClientError> vfs_error(const ClientError& error) {
   return fail_with("RuntimeError", "vfs: " + error.message);
+}
+
+// The metadata is set only `with_versions`, because read_many() returns none.
+std::vector<ClientResult<FileContent>> read_contents(ClientReader& reader, const Context& ctx,
+                                                     const std::vector<std::string>& paths, bool with_versions) {
+  std::vector<ClientResult<FileContent>> contents(paths.size());
+  if (with_versions) {
+    ReadExecutor(kParallelReads).for_each(paths.size(), [&](size_t i) {
+      contents[i] = reader.read_file(ctx, paths[i]);
+    });
+    return contents;
+  }
+  std::ranges::transform(reader.read_many(ctx, paths), contents.begin(), [](const ClientResult<Bytes>& data) {
+    return data ? ClientResult<FileContent>(FileContent{*data, {}}) : std::unexpected(data.error());
+  });
+  return contents;
 }
 
 GitChanges changes_between(const GitFiles& before, const GitFiles& after) {
@@ -161,13 +181,13 @@ std::string GitSnapshots::client_path(std::string_view path) const {
   return full;
 }
 
-ClientResult<std::map<std::string, uint64_t>> GitSnapshots::list_files(const std::vector<std::string>& paths) {
-  std::map<std::string, uint64_t> files;
+ClientResult<std::map<std::string, FileInfo>> GitSnapshots::list_files(const std::vector<std::string>& paths) {
+  std::map<std::string, FileInfo> files;
   for (const std::string& path : paths) {
     const auto info = client_.reader().stat(ctx_, client_path(path));
     if (!info && (path.empty() || !is_absent(info.error()))) return vfs_error(info.error());
     if (!info || !info->is_dir()) {
-      files[path] = info ? info->size : 0;
+      files[path] = info.value_or(FileInfo());
       continue;
     }
     TreeQuery query;  // without on_unreadable: the files of a skipped directory would be recorded as deleted
@@ -182,7 +202,7 @@ ClientResult<std::map<std::string, uint64_t>> GitSnapshots::list_files(const std
         const auto target = client_.reader().stat(ctx_, client_path(file));
         if (target && target->is_dir()) continue;
       }
-      files[file] = entry.info.size;
+      files[file] = entry.info;
     }
   }
   return files;
@@ -197,39 +217,54 @@ ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& pat
   const auto files = list_files(paths);
   if (!files) return std::unexpected(files.error());
 
+  // Only an ETag identifies the content. A local file can change without a new timestamp.
+  std::optional<SnapshotIndex> index;
+  if (files->size() >= kMinIndexedFiles && client_.reader().is_in_object_store(client_path(""))) {
+    index.emplace(store_.storage());
+  }
   uint64_t ignored = 0;
   for (auto next = files->begin(); next != files->end();) {
     if (is_interrupted()) return fail_with("RuntimeError", "the commit was interrupted");
     std::vector<std::string> batch;
     uint64_t batch_bytes = 0;
     for (; next != files->end() && batch.size() < kMaxReadBatchFiles && batch_bytes < kMaxReadBatchBytes; ++next) {
-      const auto& [file, size_bytes] = *next;
+      const auto& [file, info] = *next;
       if (SnapshotFilter::is_built_in_exclusion(file)) continue;
       if (filter->is_ignored(file)) {
         ++ignored;
         continue;
       }
+      const auto old = known.find(file);
+      if (index && old != known.end() && index->has_blob(file, info.version_hash, old->second)) {
+        out.insert(*old);
+        continue;
+      }
       batch.push_back(file);
-      batch_bytes += size_bytes;
+      batch_bytes += info.size;
     }
-    if (auto done = collect_batch(batch, known, out); !done) return std::unexpected(std::move(done.error()));
+    auto done = collect_batch(batch, known, index ? &*index : nullptr, out);
+    if (!done) return std::unexpected(std::move(done.error()));
   }
+  if (index) index->save(/*saw_all_files=*/paths.front().empty());
   return ignored;
 }
 
 ClientResult<void> GitSnapshots::collect_batch(const std::vector<std::string>& files, const GitFiles& known,
-                                               GitFiles& out) {
+                                               SnapshotIndex* index, GitFiles& out) {
   std::vector<std::string> paths;
   for (const std::string& file : files) paths.push_back(client_path(file));
-  const std::vector<ClientResult<Bytes>> contents = client_.reader().read_many(ctx_, paths);
+  const auto contents = read_contents(client_.reader(), ctx_, paths, /*with_versions=*/index != nullptr);
   for (size_t i = 0; i < files.size(); ++i) {
     if (!contents[i] && is_absent(contents[i].error())) continue;
     if (!contents[i]) return vfs_error(contents[i].error());
-    const auto oid = hash_object("blob", contents[i]->view());
+    const auto oid = hash_object("blob", contents[i]->data.view());
     if (!oid) return std::unexpected(oid.error());
     out[files[i]] = *oid;
+    if (index != nullptr && client_.reader().is_in_object_store(paths[i])) {  // another backend may be mounted inside
+      index->add(files[i], contents[i]->meta.version, *oid);
+    }
     if (const auto old = known.find(files[i]); old != known.end() && old->second == *oid) continue;
-    if (auto added = store_.add_file(*oid, contents[i]->view()); !added) return added;
+    if (auto added = store_.add_file(*oid, contents[i]->data.view()); !added) return added;
   }
   return {};
 }

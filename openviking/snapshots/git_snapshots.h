@@ -18,6 +18,8 @@
 
 namespace ragfs::openviking {
 
+class SnapshotIndex;
+
 struct CommitRequest {
   std::string branch;
   std::string message;
@@ -90,13 +92,15 @@ class GitSnapshots {
 
   // Returns the client's path of a file of the account.
   std::string client_path(std::string_view path) const;
-  // Returns the size of each file at and below `paths`. A path that does not exist is listed with size 0;
+  // Returns the attributes of each file at and below `paths`. A path that does not exist is listed with size 0;
   // collect_batch() skips it when the read finds no file.
-  ClientResult<std::map<std::string, uint64_t>> list_files(const std::vector<std::string>& paths);
+  ClientResult<std::map<std::string, FileInfo>> list_files(const std::vector<std::string>& paths);
   // Adds the files at and below `paths` to `out`, and stores the contents that differ from `known`. Returns the number
   // of ignored files.
   ClientResult<uint64_t> collect(const std::vector<std::string>& paths, const GitFiles& known, GitFiles& out);
-  ClientResult<void> collect_batch(const std::vector<std::string>& files, const GitFiles& known, GitFiles& out);
+  // Also adds the files to `index`, unless that is nullptr.
+  ClientResult<void> collect_batch(const std::vector<std::string>& files, const GitFiles& known, SnapshotIndex* index,
+                                   GitFiles& out);
 
   // Computes the changes that a restore of `directory` would make.
   ClientResult<RestoreResult> plan(const GitCommit& parent, const GitCommit& source, const std::string& directory);

@@ -48,7 +48,13 @@ class GitStorage {
   // If `before` is nullopt, the ref must not exist yet.
   virtual ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) = 0;
 
+  // The encoded SnapshotIndex. It is optional, so a failed read returns "" and a failed write is ignored.
+  virtual std::string read_index() = 0;
+  virtual void write_index(std::string_view encoded) = 0;
+
  protected:
+  static constexpr const char* kIndexName = "ragfs-index";
+
   // "objects/AB/CDEF..." for a full or an abbreviated ID.
   static std::string object_path(std::string_view oid);
   // Parses the contents of the ref file `where`.

@@ -27,6 +27,7 @@ using GitChanges = std::map<std::string, std::optional<Oid>>;
 class GitStore {
  public:
   explicit GitStore(std::unique_ptr<GitStorage> storage) : storage_(std::move(storage)) {}
+  GitStorage& storage() { return *storage_; }
 
   // Returns the head of a branch, or nothing if the branch does not exist.
   ClientResult<std::optional<GitCommit>> branch(const std::string& name);

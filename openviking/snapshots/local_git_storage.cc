@@ -144,6 +144,16 @@ class LocalGitStorage final : public GitStorage {
     return {};
   }
 
+  std::string read_index() override {
+    std::string encoded;
+    return read_whole_file(files_, path_of(kIndexName), encoded) == 0 ? encoded : "";
+  }
+
+  void write_index(std::string_view encoded) override {
+    const std::string path = path_of(kIndexName);
+    if (create_parent_directories(path) == 0) (void)replace_file(path, encoded, /*sync_first=*/false);
+  }
+
  private:
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", directory_, name); }
 

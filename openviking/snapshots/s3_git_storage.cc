@@ -95,6 +95,16 @@ class S3GitStorage final : public GitStorage {
     return ref_store_error(put.error().text());
   }
 
+  std::string read_index() override {
+    const auto content = bucket_.parse_get(bucket_.send(ctx_, get_request(kIndexName)));
+    return content && *content ? std::string((*content)->data.view()) : "";
+  }
+
+  void write_index(std::string_view encoded) override {
+    TrackedCall call{ctx_};
+    (void)bucket_.put(call, key_prefix_ + kIndexName, encoded);
+  }
+
  private:
   // Whether `commit` is `head` or an ancestor of it. The search ends at `parent`, the parent of `commit`.
   ClientResult<bool> is_in_history(const Oid& commit, std::optional<Oid> head, const std::optional<Oid>& parent) {

@@ -9,7 +9,9 @@ import pytest
 
 import git_checks
 from git_checks import MAIN, scenario
+from recording_proxy import RecordingProxy
 from s3_servers import KEY, SECRET
+from support import run
 
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
@@ -64,6 +66,37 @@ def minio_for_upstream(minio):
 def test_results_equal_upstreams(upstream_module, minio, minio_for_upstream, tmp_path):
     git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"),
                                   in_s3(minio_for_upstream, prefix=""))
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("storage", ["s3", "local"])
+def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
+    git = in_s3(minio) if storage == "s3" else {"backend": "local", "local": {"base_dir": str(tmp_path)}}
+
+    def store(key: str, text: str) -> None:
+        run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}", "-H",
+             "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", "--data-binary", text, f"{minio}/tree/{key}"])
+
+    def commit(**changes) -> tuple[int, int]:
+        """Runs a new process. Returns the numbers of changed and of downloaded files."""
+        recorder.requests.clear()
+        result = scenario("call", git, files, "git_commit", {**COMMIT, **changes})
+        return result.get("changed", 0), sum(path.endswith(".md") for _, path, _ in recorder.requests)
+
+    with RecordingProxy(minio) as recorder:
+        files = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{recorder.port}",
+                 "prefix": "files", "access_key_id": KEY, "secret_access_key": SECRET}
+        store("files/acme/d/[0-9].md", "old")
+        assert commit() == (10, 10)
+        store("files/acme/d/3.md", "new")
+        assert commit(branch="other") == (10, 10)
+        assert commit() == (1, 1), "the index has the new version, but this branch has the old content"
+        store("files/acme/d/4.md", "new")
+        assert commit() == (1, 1)
+        if storage == "local":
+            (tmp_path / "acme/ragfs-index").write_text("damaged")
+            assert commit() == (0, 10)
+        assert commit() == (0, 0)
 
 
 @pytest.mark.integration
