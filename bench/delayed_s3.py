@@ -21,11 +21,12 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_R
                "AWS_EC2_METADATA_DISABLED": "true"}
 
 
-@dataclass(frozen=True)
+@dataclass
 class Request:
     time_s: float  # of time.monotonic()
     kind: str  # "epoch", "lock" or "data"
     text: str  # such as "LIST prefix/directory/"
+    reply_s: float = float("inf")  # when its reply began
 
 
 def describe(head: bytes, body: bytes) -> Request:
@@ -53,6 +54,7 @@ class DelayingProxy:
 
     def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, listing_page_ms: int):
         self.requests: list[Request] = []
+        self.latency_ms = LATENCY_MS
         self.last_reply_s = 0.0  # of time.monotonic()
         self._server_port, self._key_delay_s = server_port, listing_page_ms / 1000 / 1000
         self._relays = set()  # the event loop keeps only weak references to tasks
@@ -63,25 +65,30 @@ class DelayingProxy:
     async def _relay(self, from_client, to_client) -> None:
         self._relays.add(asyncio.current_task())
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
-        await asyncio.gather(self._pass_requests(from_client, to_server), self._pass_replies(from_server, to_client))
+        unanswered = []
+        await asyncio.gather(self._pass_requests(from_client, to_server, unanswered),
+                             self._pass_replies(from_server, to_client, unanswered))
         self._relays.remove(asyncio.current_task())
 
-    async def _pass_requests(self, reader, writer) -> None:
+    async def _pass_requests(self, reader, writer, unanswered: list[Request]) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
             while True:
                 head = await reader.readuntil(b"\r\n\r\n")
                 length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
                 body = await reader.readexactly(int(length[1])) if length else b""
                 self.requests.append(describe(head, body))
-                await asyncio.sleep(LATENCY_MS / 1000)
+                unanswered.append(self.requests[-1])
+                await asyncio.sleep(self.latency_ms / 1000)
                 writer.write(head + body)
 
-    async def _pass_replies(self, reader, writer) -> None:
+    async def _pass_replies(self, reader, writer, unanswered: list[Request]) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while data := await reader.read(1 << 18):
                 if self._key_delay_s and (keys := data.count(b"</Key>") + data.count(b"</CommonPrefixes>")):
                     await asyncio.sleep(keys * self._key_delay_s)
                 self.last_reply_s = time.monotonic()
+                if unanswered:
+                    unanswered.pop().reply_s = self.last_reply_s
                 writer.write(data)
                 await writer.drain()
 

@@ -143,6 +143,24 @@ def rclone(result: dict) -> list[str]:
             f"With 16 clients, rclone serves {rates['rclone']:,} warm reads per second, and RAGFS {rates['ragfs']:,}."]
 
 
+def mount(result: dict) -> list[str]:
+    names = {"ragfs": "RAGFS", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
+    return [f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
+            f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
+            figures(result, Row("warm reads, speed-up over rclone", "warm_read_speedup", target=">= 10"),
+                    Row("warm `rg`, speed-up over rclone", "warm_rg_speedup", target=">= 5"),
+                    Row("cold `rg`, speed-up over rclone", "cold_rg_speedup", target=">= 4"),
+                    Row("requests of a cold `find`", "cold_find_requests", target="<= 5"),
+                    Row("requests of all warm passes", "warm_requests", target="<= 0"),
+                    Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local", target="<= 2"),
+                    Row("requests per file of `tar -x`", "untar_requests_per_file", target="<= 3"),
+                    Row("stale results with two mounts", "stale_results", target="<= 0"),
+                    Row("lost appends with two mounts", "lost_appends", target="<= 0")),
+            *(table([title, *names.values()],
+                    ([row.replace("_", " "), *map(cells.get, names)] for row, cells in result[key].items()))
+              for key, title in (("ms", "milliseconds"), ("requests", "S3 requests")))]
+
+
 def trace(result: dict) -> list[str]:
     policies = {"": "RAGFS", "lru_": "LRU", "lfu_": "LFU", "min_": "offline optimum"}
     prefetch = {"hit_ratio_plain": "hit ratio without", "hit_ratio_ahead": "hit ratio with", "precision": "precision",
@@ -261,6 +279,14 @@ def engines(result: dict) -> list[str]:
             for engine, label in names.items() for size in (400, 1000, 4096)))]
 
 
+def s3_rounds(result: dict) -> list[str]:
+    rows = (("add a message", "message", 13), ("create a session", "session", 18), ("import four files", "import", 330),
+            (f"move {result['files']} files", "move", 1200),
+            ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests", 54))
+    return [RANGE_NOTE, comparison(result, [Row(label, key, peer=f"upstream_{key}", target=f"<= {limit}")
+                                            for label, key, limit in rows], "upstream", column="RAGFS")]
+
+
 def durability(result: dict) -> list[str]:
     workloads = {"single": "one writer", "concurrent": f"{result['threads']} writers", "batched": "`ragfs cp -r`"}
 
@@ -275,11 +301,27 @@ def durability(result: dict) -> list[str]:
                    for name in ("XFS", "ext4") for mode in ("none", "atomic", "sync")))]
 
 
+def mirror(result: dict) -> list[str]:
+    return [figures(result, Row("lag at the 99th percentile, s", "lag_p99_seconds", target="<= 2"),
+                    Row("write time, with / without a backup", "write_ratio_p50", target="<= 1.1"),
+                    Row("requests to the backup per write", "requests_per_write"))]
+
+
 def fence(result: dict) -> list[str]:
     events = {"shutdown": "the file system shuts down", "freeze": "`fsfreeze`", "drain": "`ragfs disk drain`"}
     return [table(["event", "p99 before, ms", "p99 during, ms", "slowest before, ms", "slowest during, ms"], (
         [label, *(result[event][phase][key] for key in ("p99_ms", "slowest_ms") for phase in ("before", "during"))]
         for event, label in events.items()))]
+
+
+def grep(result: dict) -> list[str]:
+    def rows(name: str, label: str, target: str) -> list[Row]:
+        return [*(Row(f"{label}, {kind} pattern, ms", key := f"{name}_{kind.lower()}", f"{key}_ragfs_ms",
+                      f"{key}_ripgrep_ms") for kind in ("literal", "regex", "Chinese")),
+                Row(f"{label}, the worst of these", f"{name}_over_ripgrep", target=target)]
+
+    return [f"Local files: {result['cli_files']:,}. Files in S3: {result['cached_files']:,}.",
+            comparison(result, rows("cli", "`ragfs grep`", "<= 1.1") + rows("cached", "server", "<= 0.5"), "ripgrep")]
 
 
 def large_tree(result: dict) -> list[str]:
@@ -294,6 +336,7 @@ def large_tree(result: dict) -> list[str]:
 # In the order of the page and of `bench/run all`.
 SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
     (openviking, "Whole HTTP requests to `openviking-server`, with our module and with upstream's."),
+    (s3_rounds, "Rounds of S3 requests for the writes of `openviking-server` with default settings."),
     (pace, "Two random reads a second from a large bucket while another host writes, against `rclone serve http`."),
     (python, "Calls of the Python module on a local directory, against upstream's module without a cache."),
     (hit, "Reads of cached 4 KiB files through all layers of RAGFS, against lookups in RocksDB's HyperClockCache."),
@@ -303,6 +346,8 @@ SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
     (multi_writer, "Three processes on one bucket, on one host or on three hosts with Redis, against one process."),
     (http, "64 clients read cached 4 KiB files from `ragfs serve` and from nginx."),
     (rclone, "`ragfs serve` and `rclone serve http --vfs-cache-mode full` serve the same bucket."),
+    (grep, "`ragfs grep` on local files, and the server on a cached S3 tree, against ripgrep on local files."),
+    (mount, "Ordinary programs on `ragfs mount`, `rclone mount --vfs-cache-mode full`, s3fs and the local disk."),
     (trace, "An agent's workload at several cache sizes, against simulated eviction policies."),
     (scale, "The memory tier with a growing number of 64-byte objects."),
     (store_hit, "Lookups in the memory tier alone, against RocksDB's HyperClockCache."),
@@ -310,6 +355,7 @@ SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
     (backends, "Each backend with and without the cache. Database servers run on the same machine."),
     (redis, "The Redis provider with 4 KiB values, against plain hiredis calls to the same server."),
     (durability, "Writes of 4 KiB files in each durability mode."),
+    (mirror, "20 writes a second to a local directory that is mirrored to S3, with 15 ms per request."),
     (fence, "The latency of HTTP requests while the cache disk fails or is taken out of service."),
     (engines, "The Mooncake and openYuanrong providers, against each engine's own client."),
     (large_tree, "The server's memory while it walks a large tree and transfers a large file."),
