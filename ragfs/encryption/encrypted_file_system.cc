@@ -431,6 +431,14 @@ std::vector<Result<std::vector<FileInfo>>> EncryptedFileSystem::read_dir_many(co
   return listings;
 }
 
+FlaggedResult<std::vector<DirectoryListing>> EncryptedFileSystem::read_dirs_below(const Context& ctx, PathView path,
+                                                                                  size_t max_requests) {
+  auto listings = inner_->read_dirs_below(ctx, path, max_requests);
+  if (!listings) return listings;
+  for (auto& [dir, entries] : *listings) to_plaintext_listing(dir, entries);
+  return listings;
+}
+
 std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   // Writing the files one by one rejects only the guard file.
   if (std::ranges::any_of(items, [](const WriteItem& item) { return !check_not_guard(item.path); })) {
@@ -544,7 +552,7 @@ Result<GlobPage> EncryptedFileSystem::glob(const Context& ctx, PathView path, st
 
 Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                        const GrepSink& sink) {
-  const auto decode = [&](PathView file, const Bytes& stored) { return unseal(ctx, file, stored); };
+  const auto decode = [this, ctx](PathView file, const Bytes& stored) { return unseal(ctx, file, stored); };
   const GrepDecoder decoder{.decode = decode, .unlisted = guard_path()};
   GrepOptions inner_options = options;
   inner_options.decoder = &decoder;

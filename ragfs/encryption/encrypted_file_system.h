@@ -65,6 +65,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               size_t max_requests) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   // A file that moves to another account is re-encrypted with that account's key. Moving a non-empty directory to
   // another account fails with invalid_operation.
@@ -78,11 +80,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
   // Not forwarded: the inner results would describe the ciphertext and include the storage guard file. These methods
-  // are optional optimizations, and the defaults of FileSystem return no listings or false.
-  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override {
-    return FileSystem::read_dirs_below(ctx, path, max_requests);
-  }
+  // are optional optimizations, and the defaults of FileSystem return false.
   bool proves_content(std::string_view version, std::string_view data) const override {
     return FileSystem::proves_content(version, data);
   }

@@ -83,8 +83,7 @@ class InTreeCopier final : public Copier {
     }
     const auto add = [&](const Path& dir, const std::vector<FileInfo>& entries) {
       for (const FileInfo& info : entries) {
-        if (is_internal_name(info.name) && (info.is_dir() || !is_lock_file_name(info.name)))
-          listings_[dir].push_back(info);
+        if (is_internal_name(info.name) && !is_own_file(info)) listings_[dir].push_back(info);
       }
     };
     // Saves a request per directory where the backend supports it.

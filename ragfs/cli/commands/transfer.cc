@@ -1,7 +1,6 @@
 // The `import` and `export` commands.
 //
-// They keep no record of their progress. Every file is written atomically, and a repeated command finds the finished
-// files by looking at the target.
+// Every file is written atomically, and a repeated command finds the finished files by comparing the two sides.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -16,44 +15,33 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/transfer/host_directory.h"
+#include "ragfs/cli/transfer/stored_digests.h"
 #include "ragfs/cli/transfer/tree_copy.h"
 #include "ragfs/encryption/encrypted_file_system.h"
-#include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/data_source.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::cli {
 namespace {
 
-// Some backends store whole seconds, so a file that is this recent can change again and keep its modification time.
-constexpr int64_t kRecentChangeNs = 2'000'000'000;
 constexpr uint64_t kMaxWholeFileBytes = 2ULL << 30;  // for a mount that needs the whole file in memory
 constexpr std::string_view kControlMountReason = "its files are commands or status, not data";
 
 bool has_same_size(const CopyEntry& file) { return file.existing && file.existing->size == file.info.size; }
 bool is_large(const CopyEntry& file) { return file.info.size > kCopyBatchBytes; }
 
-uint64_t copy_chunk_bytes(const Instance& instance, PathView path) {
-  return instance.reads_whole(path) ? FileReader::kToEnd : kCopyBatchBytes;
+// `path` and `info` describe the file in the tree. A file that cannot be read differs.
+bool has_same_content(StoredDigests& digests, const Context& context, PathView path, const FileInfo& info,
+                      const Result<DataSource>& content) {
+  const Result<StoredDigests::File> file = digests.locate(path);
+  return content && file && file->mount.has_content(context, file->path, info, *content).value_or(false);
 }
 
-// Reads `path` to its end, or to the first difference. A file that cannot be read differs.
-bool has_same_content(Instance& instance, const Context& context, PathView path, const DataSource& content) {
-  FileReader reader(instance.fs(), path);
-  for (uint64_t offset = 0;;) {
-    const Result<Bytes> chunk = reader.next(context, copy_chunk_bytes(instance, path));
-    if (!chunk || chunk->size() > content.size - offset) return false;
-    if (chunk->empty()) return offset == content.size;
-    const Result<Bytes> expected = content.read(offset, chunk->size());
-    if (!expected || *expected != *chunk) return false;
-    offset += chunk->size();
-  }
-}
-
-// The tree cannot store the source's modification time, so only the content shows that a file is finished.
 class Importer final : public Copier {
  public:
-  Importer(Instance& instance, const Context& context, const HostDirectory& host, PathView target)
-      : instance_(instance), fs_(instance.fs()), context_(context), host_(host), target_(target) {}
+  Importer(Instance& instance, const Context& context, const HostDirectory& host, StoredDigests& digests,
+           PathView target)
+      : instance_(instance), fs_(instance.fs()), context_(context), host_(host), digests_(digests), target_(target) {}
 
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
 
@@ -80,12 +68,6 @@ class Importer final : public Copier {
   }
 
   std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
-    std::vector<PathView> candidates;
-    for (const CopyEntry& file : files) {
-      if (has_same_size(file) && !is_large(file)) candidates.push_back(file.to);
-    }
-    const std::vector<Result<Bytes>> stored = fs_.read_many(context_, candidates);
-    auto next_stored = stored.begin();
     std::vector<Result<CopiedFile>> results(files.size(), CopiedFile{.skipped = true});
     std::vector<std::pair<size_t, Bytes>> sources;
     for (size_t i = 0; i < files.size(); ++i) {
@@ -94,11 +76,10 @@ class Importer final : public Copier {
         results[i] = copy_large(file);
         continue;
       }
-      const Result<Bytes>* const existing = has_same_size(file) ? &*next_stored++ : nullptr;
       Result<Bytes> source = host_.read(file.from);
       if (!source) {
         results[i] = std::unexpected(std::move(source.error()));
-      } else if (existing == nullptr || !*existing || **existing != *source) {
+      } else if (!is_finished(file, source_of(source->view()))) {
         sources.emplace_back(i, *std::move(source));
       }
     }
@@ -106,13 +87,20 @@ class Importer final : public Copier {
     std::vector<WriteItem> items;
     for (const auto& [index, source] : sources) items.emplace_back(files[index].to.view(), source.view());
     const std::vector<Result<WriteResult>> written = fs_.write_many(context_, items);
-    for (size_t i = 0; i < sources.size(); ++i) results[sources[i].first] = to_copied(written[i]);
+    for (size_t i = 0; i < sources.size(); ++i) {
+      results[sources[i].first] = finish(items[i].path, source_of(items[i].data), written[i]);
+    }
     return results;
   }
 
  private:
-  static Result<CopiedFile> to_copied(const Result<WriteResult>& written) {
+  bool is_finished(const CopyEntry& file, const DataSource& content) const {
+    return has_same_size(file) && has_same_content(digests_, context_, file.to, *file.existing, content);
+  }
+
+  Result<CopiedFile> finish(PathView path, const DataSource& content, const Result<WriteResult>& written) const {
     if (!written) return std::unexpected(written.error());
+    if (const auto file = digests_.locate(path)) file->mount.remember(file->path, written->meta, content);
     return CopiedFile{.bytes = written->bytes};
   }
 
@@ -128,37 +116,35 @@ class Importer final : public Copier {
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
     const Result<DataSource> source = host_.open_source(file.from);
     if (!source) return std::unexpected(source.error());
-    if (has_same_size(file) && has_same_content(instance_, context_, file.to, *source)) {
-      return CopiedFile{.skipped = true};
-    }
+    if (is_finished(file, *source)) return CopiedFile{.skipped = true};
     const Result<Mount> mount = instance_.table().mount_of(file.to);
     if (mount && !mount->file_system->traits().streams_writes && source->size > kMaxWholeFileBytes) {
       return fail(ErrorCode::too_large,
                   fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",
                               file.to.text(), format_bytes(kMaxWholeFileBytes)));
     }
-    return to_copied(fs_.write_from(context_, file.to, *source, WriteFlag::create));
+    return finish(file.to, *source, fs_.write_from(context_, file.to, *source, WriteFlag::create));
   }
 
   Instance& instance_;
   FileSystem& fs_;
   const Context& context_;
   const HostDirectory& host_;
+  StoredDigests& digests_;
   const Path target_;
 };
 
-// An exported file gets the modification time of its source. If only the sizes are equal, the content decides.
+// An exported file gets the modification time of its source.
 class Exporter final : public Copier {
  public:
-  Exporter(Instance& instance, const Context& context, const HostDirectory& host)
-      : instance_(instance), context_(context), host_(host) {}
+  Exporter(Instance& instance, const Context& context, const HostDirectory& host, StoredDigests& digests)
+      : instance_(instance), context_(context), host_(host), digests_(digests) {}
 
-  // read_dir() hides all internal names, but only lock files are ours. read_internal_dir() lacks the mount points.
+  // read_dir() hides all internal names, but not all of them are ours. read_internal_dir() lacks the mount points.
   Result<std::vector<FileInfo>> list_source(PathView dir) override {
     if (!instance_.table().mount_of(dir)) return instance_.fs().read_dir(context_, dir);
     Result<std::vector<FileInfo>> stored = instance_.fs().read_internal_dir(context_, dir);
-    if (stored)
-      std::erase_if(*stored, [](const FileInfo& info) { return is_lock_file_name(info.name) && !info.is_dir(); });
+    if (stored) std::erase_if(*stored, is_own_file);
     if (instance_.table().mounts_below(dir).empty()) return stored;
     if (!stored && !is_absence(stored.error().code)) return stored;
     Result<std::vector<FileInfo>> entries = instance_.fs().read_dir(context_, dir);
@@ -180,56 +166,53 @@ class Exporter final : public Copier {
   }
 
   std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) override {
-    const int64_t start_ns = Clock::system().wall_ns();
-    std::vector<PathView> wanted;
-    for (const CopyEntry& file : files) {
-      if (!is_finished(file) && !is_large(file)) wanted.push_back(file.from);
-    }
-    std::vector<Result<Bytes>> contents = instance_.fs().read_many(context_, wanted);
-    auto next_content = contents.begin();
-    std::vector<Result<CopiedFile>> results;
-    for (const CopyEntry& file : files) {
-      if (is_finished(file)) {
-        results.emplace_back(CopiedFile{.skipped = true});
+    std::vector<Result<CopiedFile>> results(files.size(), CopiedFile{.skipped = true});
+    std::vector<size_t> indexes;
+    std::vector<PathView> paths;
+    for (size_t i = 0; i < files.size(); ++i) {
+      if (is_finished(files[i])) continue;
+      if (is_large(files[i])) {
+        results[i] = copy_large(files[i]);
       } else {
-        results.push_back(is_large(file) ? copy_large(file, start_ns) : copy_small(file, *next_content++, start_ns));
+        indexes.push_back(i);
+        paths.push_back(files[i].from);
       }
     }
+    const std::vector<Result<Bytes>> contents = instance_.fs().read_many(context_, paths);
+    for (size_t i = 0; i < indexes.size(); ++i) results[indexes[i]] = copy_small(files[indexes[i]], contents[i]);
     return results;
   }
 
  private:
-  static bool is_finished(const CopyEntry& file) {
-    return has_same_size(file) && file.existing->mtime_ns == file.info.mtime_ns;
+  bool is_finished(const CopyEntry& file) const {
+    return has_same_size(file) &&
+           has_same_content(digests_, context_, file.from, file.info, host_.open_source(file.to));
   }
 
-  Result<CopiedFile> copy_small(const CopyEntry& file, Result<Bytes>& content, int64_t start_ns) const {
+  Result<CopiedFile> copy_small(const CopyEntry& file, const Result<Bytes>& content) const {
     if (!content) return std::unexpected(content.error());
-    if (has_same_size(file)) {
-      const Result<Bytes> existing = host_.read(file.to);
-      if (existing && *existing == *content) return CopiedFile{.skipped = true};
-    }
-    return write(file, start_ns, [&] { return std::exchange(*content, Bytes()); });
+    if (const auto from = digests_.locate(file.from))
+      from->mount.remember_listed(from->path, file.info, content->view());
+    return write(file, source_of(content->view()));
   }
 
-  Result<CopiedFile> copy_large(const CopyEntry& file, int64_t start_ns) const {
-    if (has_same_size(file)) {
-      const Result<DataSource> existing = host_.open_source(file.to);
-      if (existing && has_same_content(instance_, context_, file.from, *existing)) {
-        return CopiedFile{.skipped = true};
-      }
-    }
-    FileReader reader(instance_.fs(), file.from);
-    return write(file, start_ns, [&] { return reader.next(context_, copy_chunk_bytes(instance_, file.from)); });
+  Result<CopiedFile> copy_large(const CopyEntry& file) const {
+    const Result<StoredDigests::File> from = digests_.locate(file.from);
+    if (!from) return std::unexpected(from.error());
+    const Result<DataSource> content = from->mount.open(context_, from->path);
+    if (!content) return std::unexpected(content.error());
+    return write(file, *content);
   }
 
-  // `start_ns` is a wall-clock time before the file was read.
-  Result<CopiedFile> write(const CopyEntry& file, int64_t start_ns,
-                           const std::function<Result<Bytes>()>& next_chunk) const {
-    // The time of a recent file is set 1 ns too early, so that the next export compares its content.
-    const int64_t mtime_ns = file.info.mtime_ns - (file.info.mtime_ns > start_ns - kRecentChangeNs ? 1 : 0);
+  Result<CopiedFile> write(const CopyEntry& file, const DataSource& content) const {
+    uint64_t offset = 0;
+    const auto next_chunk = [&]() -> Result<Bytes> {
+      const uint64_t size = std::min(kCopyBatchBytes, content.size - offset);
+      if (size == 0) return Bytes();
+      return content.read(std::exchange(offset, offset + size), size);
+    };
     const Result<uint64_t> bytes =
-        host_.write(file.to, (file.info.mode & 0777) | S_IRUSR | S_IWUSR, mtime_ns, next_chunk);
+        host_.write(file.to, (file.info.mode & 0777) | S_IRUSR | S_IWUSR, file.info.mtime_ns, next_chunk);
     if (!bytes) return std::unexpected(bytes.error());
     return CopiedFile{.bytes = *bytes};
   }
@@ -237,6 +220,7 @@ class Exporter final : public Copier {
   Instance& instance_;
   const Context& context_;
   const HostDirectory& host_;
+  StoredDigests& digests_;
 };
 
 // Errors: invalid_argument if a localfs mount stores files at or below `path` in `directory`, or the other way round.
@@ -358,9 +342,11 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     } else if (const Result<void> created = instance.fs().ensure_parent_dirs(context, to, kDefaultDirMode); !created) {
       return report_path_error(session, "import", to, created.error());
     }
-    Importer importer(instance, context, **host, to);
+    StoredDigests digests(instance);
+    Importer importer(instance, context, **host, digests, to);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
     const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
+    digests.save();
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
   });
 }
@@ -384,13 +370,15 @@ ExitCode run_export(Session& session, const TransferOptions& options) {
     }
     const auto host = open_host_directory(session, instance.config(), from, options.directory, /*is_target=*/true);
     if (!host) return session.console().report("export", host.error());
-    Exporter exporter(instance, context, **host);
+    StoredDigests digests(instance);
+    Exporter exporter(instance, context, **host, digests);
     CopyCounts counts = copy_tree(session, context, exporter, {Path(from), Path(), *info, *info},
                                   {"export", "exporting", options.jobs.value_or(kDefaultCopyJobs)});
     if (const Result<void> flushed = stop_requested() ? Result<void>() : (*host)->flush(); !flushed) {
       ++counts.failed;
       counts.code = first_failure(counts.code, session.console().report("export", flushed.error()));
     }
+    digests.save();
     return print_transfer(session.console(), "export", "exported", from.text(), options.directory, counts);
   });
 }

@@ -236,7 +236,7 @@ class TreeCopy {
     const std::string_view reason = copier_.reason_to_ignore(*from, child);
     if (reason.empty()) return false;
     const Error warning{ErrorCode::not_supported, fmt::format("{}: ignored: {}", from->text(), reason)};
-    const bool is_foreign = is_internal_name(child.name) && (child.is_dir() || !is_lock_file_name(child.name));
+    const bool is_foreign = is_internal_name(child.name) && !is_own_file(child);
     result.notices.push_back({*from, warning, /*is_warning=*/true, is_foreign || reason == kSpecialFileReason});
     return true;
   }
@@ -270,6 +270,10 @@ class TreeCopy {
 };
 
 }  // namespace
+
+bool is_own_file(const FileInfo& info) {
+  return !info.is_dir() && (is_lock_file_name(info.name) || is_mirror_file_name(info.name));
+}
 
 size_t default_write_jobs(const Instance& instance, PathView target) {
   const Result<Mount> mount = instance.table().mount_of(target);

@@ -35,6 +35,9 @@ struct CopiedFile {
 // Such an entry is the user's data, so ignoring it makes the exit code nonzero.
 inline constexpr std::string_view kSpecialFileReason = "it is a symlink or a special file";
 
+// Whether RAGFS has created this internal file. Other entries with an internal name are another program's data.
+bool is_own_file(const FileInfo& info);
+
 class Copier {
  public:
   virtual ~Copier() = default;

@@ -1,0 +1,278 @@
+#include "ragfs/fs/tree_compare.h"
+
+#include <algorithm>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/walk.h"
+
+namespace ragfs {
+namespace {
+
+constexpr uint64_t kCompareChunkBytes = 4 << 20;
+
+// A version that is derived from a time can be reused until the storage's clock has ticked (the "racy git" problem).
+// That clock may be another machine's, so the margin is the largest skew that S3 accepts.
+bool is_settled(int64_t mtime_ns) {
+  constexpr int64_t kMaxClockSkewNs = 900'000'000'000;
+  return mtime_ns < Clock::system().wall_ns() - kMaxClockSkewNs;
+}
+
+// Returns a source with the same contents, which calls `on_digest` once they have been read from start to end.
+DataSource with_digest(const DataSource& source, const std::function<void(uint64_t)>& on_digest) {
+  struct State {
+    XXH3_state_t hash;
+    uint64_t offset;
+  };
+  const auto state = std::make_shared<State>();
+  XXH3_64bits_reset(&state->hash);
+  if (source.size == 0) on_digest(hash64(""));
+  return {source.size, [=](uint64_t offset, uint64_t size) {
+            Result<Bytes> chunk = source.read(offset, size);
+            if (!chunk || offset != state->offset) return chunk;
+            XXH3_64bits_update(&state->hash, chunk->data(), chunk->size());
+            state->offset += chunk->size();
+            if (state->offset == source.size) on_digest(XXH3_64bits_digest(&state->hash));
+            return chunk;
+          }};
+}
+
+Result<Bytes> chunk_at(const DataSource& source, uint64_t offset) {
+  return source.read(offset, std::min(kCompareChunkBytes, source.size - offset));
+}
+
+Result<uint64_t> content_digest(const DataSource& content) {
+  uint64_t result = 0;
+  const DataSource source = with_digest(content, [&](uint64_t digest) { result = digest; });
+  for (uint64_t offset = 0; offset < source.size; offset += kCompareChunkBytes) {
+    if (const Result<Bytes> chunk = chunk_at(source, offset); !chunk) return std::unexpected(chunk.error());
+  }
+  return result;
+}
+
+Result<bool> have_same_bytes(const Result<DataSource>& a, const Result<DataSource>& b) {
+  if (!a || !b) return std::unexpected((a ? b : a).error());
+  if (a->size != b->size) return false;
+  for (uint64_t offset = 0; offset < a->size; offset += kCompareChunkBytes) {
+    const Result<Bytes> first = chunk_at(*a, offset);
+    const Result<Bytes> second = first ? chunk_at(*b, offset) : first;
+    if (!second) return std::unexpected(second.error());
+    if (*first != *second) return false;
+  }
+  return true;
+}
+
+// Damage in the header of an encrypted file looks like a wrong key.
+bool may_be_undecryptable(const Error& error) {
+  return error.code == ErrorCode::invalid_data || (error.code == ErrorCode::permission_denied && error.sys_errno == 0);
+}
+
+// Walks the source, and keeps the target's listing of each directory on the path to the current entry.
+class TreeComparison final : private WalkSource {
+ public:
+  TreeComparison(const Context& context, const ComparedTree& source, const ComparedTree& target,
+                 const CompareOptions& options, const CompareVisitor& visit)
+      : WalkSource(source.fs(), context), source_(source), target_(target), options_(options), visit_(visit) {}
+
+  Result<void> run(PathView root) {
+    Result<Listings> listings = WalkSource(target_.fs(), ctx()).prefetch_root(root, WalkReach::all_listings);
+    if (!listings && !is_absence(listings.error().code)) return std::unexpected(listings.error());
+    if (listings) {
+      for (auto& [dir, entries] : *listings) prefetched_.try_emplace(dir.text(), std::move(entries));
+    }
+    const WalkRules rules{.reach = WalkReach::all_listings,
+                          .enter = [this](const WalkItem& item) { return !is_excluded(item.path); },
+                          .on_listing = std::bind_front(&TreeComparison::on_listing, this)};
+    const Result<void> walked = walk(*this, root, rules, [this](const WalkItem& item) -> Result<bool> {
+      if (outcome_) compare_entry(item);
+      return outcome_.has_value();
+    });
+    return outcome_ ? walked : outcome_;
+  }
+
+ private:
+  using Listing = std::vector<FileInfo>;
+
+  bool is_excluded(PathView path) const { return options_.exclude && options_.exclude(path); }
+
+  void report(const ComparedPath& compared) {
+    if (outcome_) outcome_ = visit_(compared);
+  }
+
+  void report_failure(PathView path, const Error& error) {
+    if (error.code == ErrorCode::network || error.code == ErrorCode::timeout) outcome_ = std::unexpected(error);
+    report({.path = path, .state = PathState::unreadable, .error = &error});
+  }
+
+  // One unreadable directory must not end the walk, which skips a directory that is not found.
+  Result<Listing> list(PathView dir) override {
+    Result<Listing> entries = WalkSource::list(dir);
+    if (entries || target_listings_.empty() || is_absence(entries.error().code)) return entries;
+    report_failure(dir, entries.error());
+    return fail_at(ErrorCode::not_found, dir);
+  }
+
+  Result<Listing> list_target(PathView dir) {
+    if (!target_has_directory_) return Listing();
+    auto prefetched = prefetched_.extract(std::string(dir.text()));
+    if (prefetched) return std::move(prefetched.mapped());
+    Result<Listing> entries = target_.fs().read_dir(ctx(), dir);
+    if (!entries && is_absence(entries.error().code)) return Listing();
+    return entries;
+  }
+
+  Result<void> on_listing(PathView dir, const std::vector<FileInfo>& source_entries) {
+    Result<Listing> entries = list_target(dir);
+    if (!entries) {
+      if (target_listings_.empty()) return std::unexpected(entries.error());
+      report_failure(dir, entries.error());
+      return fail_at(ErrorCode::not_found, dir);
+    }
+    std::ranges::sort(*entries, {}, &FileInfo::name);
+    std::vector<std::string_view> names;
+    for (const FileInfo& info : source_entries) names.push_back(info.name);
+    std::ranges::sort(names);
+    for (const FileInfo& info : *entries) {
+      if (is_internal_name(info.name) || std::ranges::binary_search(names, std::string_view(info.name))) continue;
+      const Result<Path> path = Path::join(dir, info.name);
+      if (path && !is_excluded(*path)) report({.path = *path, .state = PathState::extra, .target = &info});
+    }
+    target_listings_.push_back(*std::move(entries));
+    return {};
+  }
+
+  void compare_entry(const WalkItem& item) {
+    target_listings_.resize(item.depth);
+    if (item.info->kind == FileKind::other || is_excluded(item.path)) return;
+    const Listing& listing = target_listings_.back();
+    const auto found = std::ranges::lower_bound(listing, item.info->name, {}, &FileInfo::name);
+    const FileInfo* const copy = found != listing.end() && found->name == item.info->name ? &*found : nullptr;
+    target_has_directory_ = copy != nullptr && copy->is_dir();
+    if (copy == nullptr) return report({item.path, PathState::missing, item.info});
+    Result<bool> is_equal = copy->kind == item.info->kind;
+    if (*is_equal && !copy->is_dir()) is_equal = are_equal(item.path, *item.info, *copy);
+    if (is_equal.has_value() || may_be_undecryptable(is_equal.error())) {
+      report({item.path, is_equal.value_or(false) ? PathState::equal : PathState::different, item.info, copy});
+    } else if (!is_absence(is_equal.error().code)) {
+      report_failure(item.path, is_equal.error());
+    } else if (fs().exists(ctx(), item.path).value_or(true)) {  // one side has lost the file since it was listed
+      report({item.path, PathState::missing, item.info});
+    }
+  }
+
+  Result<bool> are_equal(PathView path, const FileInfo& original, const FileInfo& copy) const {
+    // An encrypted mount lists a wrong size for a file that another program has stored unencrypted.
+    if (original.size != copy.size && !fs().traits().reads_whole) return false;
+    if (options_.read_all) return have_same_bytes(source_.open(ctx(), path), target_.open(ctx(), path));
+    const std::optional<uint64_t> source_digest = source_.known_digest(ctx(), path, original);
+    const std::optional<uint64_t> target_digest = target_.known_digest(ctx(), path, copy);
+    if (source_digest && target_digest) return source_digest == target_digest;
+    // Read a side whose digest is unknown. An object store comes last, because its ETag may save the download.
+    const bool is_source_remote = fs().traits().object_store;
+    const bool reads_target =
+        is_source_remote == target_.fs().traits().object_store ? source_digest.has_value() : is_source_remote;
+    const Result<DataSource> content = (reads_target ? target_ : source_).open(ctx(), path);
+    if (!content) return std::unexpected(content.error());
+    return (reads_target ? source_ : target_).has_content(ctx(), path, reads_target ? original : copy, *content);
+  }
+
+  const ComparedTree& source_;
+  const ComparedTree& target_;
+  const CompareOptions& options_;
+  const CompareVisitor& visit_;
+  std::map<std::string, Listing> prefetched_;  // of the target, by directory; the backend bounds their size
+  std::vector<Listing> target_listings_;       // by depth, each sorted by name
+  bool target_has_directory_ = true;           // at the current entry
+  Result<void> outcome_;                       // not passed through the walk, which ignores some errors
+};
+
+}  // namespace
+
+// The versions of a tree in memory start again in each process.
+ComparedTree::ComparedTree(FileSystem& fs, DigestCache& digests, std::string_view name)
+    : fs_(fs), digests_(digests), seed_(hash64(name, fs.traits().process_local ? hash64(fs.traits().identity) : 0)) {}
+
+void ComparedTree::remember_digest(PathView path, const FileMeta& meta, uint64_t digest) const {
+  const bool is_time_based = !fs_.traits().listings_include_versions && !fs_.traits().process_local;
+  if (meta.version.empty() || (is_time_based && !is_settled(meta.mtime_ns))) return;
+  digests_.add(hash64(path.text(), seed_), hash64(meta.version), digest);
+}
+
+void ComparedTree::remember(PathView path, const FileMeta& meta, const DataSource& content) const {
+  if (const Result<uint64_t> digest = content_digest(content)) remember_digest(path, meta, *digest);
+}
+
+void ComparedTree::remember_listed(PathView path, const FileInfo& info, std::string_view content) const {
+  // The content may be that of a later version. This is harmless unless the listed version returns. An object's does if
+  // the same bytes are stored again within the second, which never happens to ciphertext.
+  const FileSystemTraits& traits = fs_.traits();
+  const bool is_unique = traits.database || (traits.object_store && traits.reads_whole);
+  if (info.version_hash == 0 || !(is_unique || is_settled(info.mtime_ns))) return;
+  digests_.add(hash64(path.text(), seed_), info.version_hash, hash64(content));
+}
+
+Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const DataSource& content) const {
+  std::optional<uint64_t> digest;
+  Result<WriteResult> written =
+      fs_.write_from(ctx, path, with_digest(content, [&](uint64_t value) { digest = value; }), WriteFlag::create);
+  if (written && digest) remember_digest(path, written->meta, *digest);
+  return written;
+}
+
+Result<DataSource> ComparedTree::open(const Context& ctx, PathView path) const {
+  const Result<FileContent> head =
+      fs_.read_range(ctx, path, {.size = fs_.traits().reads_whole ? 0 : kCompareChunkBytes});
+  if (!head) return std::unexpected(head.error());
+  const auto read = [&fs = fs_, &ctx, file = Path(path), head](uint64_t offset, uint64_t size) -> Result<Bytes> {
+    if (offset + size <= head->data.size()) return head->data.slice(offset, size);
+    FileReader reader(fs, file, offset, size);
+    reader.expect(head->meta);
+    Result<Bytes> chunk = reader.next(ctx, size);
+    if (chunk && chunk->size() != size) return fail(ErrorCode::io, file.text() + ": shorter than its size");
+    return chunk;
+  };
+  return with_digest({head->meta.size, read}, [*this, file = Path(path), meta = head->meta](uint64_t digest) {
+    remember_digest(file, meta, digest);
+  });
+}
+
+std::optional<uint64_t> ComparedTree::known_digest(const Context& ctx, PathView path, const FileInfo& info) const {
+  const uint64_t file = hash64(path.text(), seed_);
+  if (info.version_hash != 0) return digests_.find(file, info.version_hash);
+  const Result<std::string> version = fs_.version(ctx, path);
+  return version ? digests_.find(file, hash64(*version)) : std::nullopt;
+}
+
+Result<bool> ComparedTree::has_content(const Context& ctx, PathView path, const FileInfo& info,
+                                       const DataSource& content) const {
+  if (const std::optional<uint64_t> known = known_digest(ctx, path, info)) {
+    const Result<uint64_t> digest = content_digest(content);
+    if (!digest) return std::unexpected(digest.error());
+    return *digest == *known;
+  }
+  // Only an object store derives its versions from the content.
+  if (fs_.traits().object_store && !fs_.traits().reads_whole && content.size <= kCompareChunkBytes) {
+    const Result<Bytes> data = content.read(0, content.size);
+    if (!data) return std::unexpected(data.error());
+    const Result<std::string> version = fs_.version(ctx, path);
+    if (!version) return std::unexpected(version.error());
+    if (fs_.proves_content(*version, data->view())) {
+      remember_digest(path, {.version = *version}, hash64(data->view()));
+      return true;
+    }
+  }
+  return have_same_bytes(open(ctx, path), content);
+}
+
+Result<void> compare_trees(const Context& ctx, const ComparedTree& source, const ComparedTree& target, PathView root,
+                           const CompareOptions& options, const CompareVisitor& visit) {
+  return TreeComparison(ctx, source, target, options, visit).run(root);
+}
+
+}  // namespace ragfs
