@@ -27,6 +27,22 @@ groups:
           summary: The backend of {{ $labels.mount }} on {{ $labels.instance }} is failing.
           description: Writes and uncached reads fail. `ragfs doctor` shows the cause.
 
+      - alert: RagfsBackupFailing
+        expr: ragfs_multiwrite_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy {{ $labels.mount }} to the backup {{ $labels.backend }}."
+          description: Recent changes exist only in the primary. `ragfs doctor` shows the cause.
+
+      - alert: RagfsBackupLagging
+        expr: ragfs_multiwrite_lag_seconds > 300 unless ragfs_multiwrite_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup {{ $labels.backend }} of {{ $labels.mount }} on {{ $labels.instance }} is behind.
+          description: Wait for a new backup to fill. Otherwise check the latency of its storage.
+
       - alert: RagfsCacheProviderDown
         expr: ragfs_cache_provider_up == 0
         for: 2m

@@ -204,3 +204,27 @@ tests:
               summary: a uses 90% of its file descriptors.
               description: Raise the limit (LimitNOFILE, ulimit -n), or lower server.max_connections.
       - {alertname: RagfsFileDescriptorsLow, eval_time: 11m}
+
+  - interval: 1m
+    input_series:
+      - {series: 'ragfs_multiwrite_failing{instance="a", mount="/m", backend="b"}', values: 1x14 0x20}
+      - {series: 'ragfs_multiwrite_lag_seconds{instance="a", mount="/m", backend="b"}', values: 0+60x24 1x10}
+    alert_rule_test:
+      - {alertname: RagfsBackupFailing, eval_time: 4m}
+      - alertname: RagfsBackupFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {instance: a, mount: /m, backend: b, severity: warning}
+            exp_annotations:
+              summary: a cannot copy /m to the backup b.
+              description: Recent changes exist only in the primary. `ragfs doctor` shows the cause.
+      - {alertname: RagfsBackupLagging, eval_time: 14m}
+      - {alertname: RagfsBackupFailing, eval_time: 16m}
+      - alertname: RagfsBackupLagging
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {instance: a, mount: /m, backend: b, severity: warning}
+            exp_annotations:
+              summary: The backup b of /m on a is behind.
+              description: Wait for a new backup to fill. Otherwise check the latency of its storage.
+      - {alertname: RagfsBackupLagging, eval_time: 26m}

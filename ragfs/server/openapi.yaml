@@ -1661,7 +1661,7 @@ components:
             additionalProperties: false
             required: [kind, name, type, state, reason, hint, since]
             properties:
-              kind: {enum: [mount, provider, disk]}
+              kind: {enum: [mount, provider, disk, backup]}
               name: {type: string}
               type: {type: string}
               state: {enum: [ok, degraded, down]}
@@ -1669,6 +1669,9 @@ components:
               hint: {type: string}
               since: {type: string, format: date-time}
               coordination: {enum: [host, redis, revalidate], description: Only for a cached mount.}
+              pending: {type: integer, description: Only for a backup. Changed paths that are not copied yet.}
+              lag_seconds: {type: number, description: Only for a backup. Age of the oldest pending change.}
+              errors: {type: integer, description: Only for a backup. Failures since the start.}
         checked_ms_ago: {type: integer, minimum: -1}
     Ready:
       type: object

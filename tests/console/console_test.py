@@ -311,8 +311,10 @@ def watch_an_outage(browser, server, redis):
 
 def see_tiers(browser, disk):
     cache = f"{{embedded: {{dram_bytes: 32MiB, disk: {{directories: [{disk}], capacity_bytes: 256MiB}}}}}}"
-    with Server(cache=cache) as server:
+    mirrored = "      - {path: /m, type: memfs, backups: [{name: b, type: memfs}]}\n"
+    with Server(cache=cache, mounts=mirrored) as server:
         browser.driver.get(server.url)
+        browser.see("#components tr", "/m:b", "Backup", "Up to date")
         browser.see(".tier", "Memory", "of 32 MiB")
         browser.see(".tier", "Disk", "of 256 MiB")
         browser.see("#components tr", "Cache disk", "ok")

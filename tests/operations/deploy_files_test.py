@@ -48,8 +48,9 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
                 "prefetch": {"enabled": False}, "operation_timeout_ms": 20_000}
     s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
           "secret_access_key_env": "SECRET"}
+    mount = {"path": "/s3", "type": "s3fs", "s3": s3, "backups": [{"name": "b", "type": "memfs"}]}
     with (Server(cache=json.dumps(on_disk), environment={"SECRET": SECRET},
-                 mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n") as first,
+                 mounts=f"      - {json.dumps(mount)}\n") as first,
           Server(cache=json.dumps(in_redis)) as second,
           PrometheusServer(f"127.0.0.1:{first.port}", f"127.0.0.1:{second.port}") as prometheus):
         assert wait_until(lambda: len(prometheus.query("ragfs_build_info")) == 2)

@@ -117,6 +117,13 @@ struct TransferOptions {
 ExitCode run_import(Session& session, const TransferOptions& options);
 ExitCode run_export(Session& session, const TransferOptions& options);
 
+struct BackupVerifyOptions {
+  std::optional<std::string> name;  // unset = all backups
+  bool repair = false;
+  bool force = false;
+};
+ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options);
+
 struct MkdirOptions {
   std::vector<std::string> paths;
   bool parents = false;

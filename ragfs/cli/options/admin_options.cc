@@ -102,6 +102,22 @@ void add_disk_commands(CLI::App& app, Session& session, const AddSubcommand& add
   attach->add_option("DIRECTORY", values->directory, "the disk's directory, as shown by `disk list`")->required();
 }
 
+void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
+  const auto options = std::make_shared<BackupVerifyOptions>();
+  CLI::App& backup = *app.add_subcommand("backup", "check the backups that mounts are mirrored to");
+  backup.require_subcommand(1);
+  auto* verify = add(backup, "verify", "compare the contents of each backup with its mount",
+                     "examples:\n  ragfs -c ragfs.yaml backup verify\n  ragfs -c ov.conf backup verify offsite --json\n"
+                     "It reads every file on both sides. exit code 1: a backup differs",
+                     [&session, options] { return run_backup_verify(session, *options); });
+  verify->add_option("NAME", options->name, "backup to verify (default: all)");
+  verify->add_flag("--repair", options->repair, "first make the backup equal to the mount, which also deletes files");
+  verify
+      ->add_flag("--force", options->force,
+                 "repair even from an empty or replaced mount, and overwrite unrelated files")
+      ->needs("--repair");
+}
+
 }  // namespace
 
 void add_admin_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
@@ -117,6 +133,7 @@ void add_admin_commands(CLI::App& app, Session& session, const AddSubcommand& ad
       ->needs("--watch");
   add_cache_commands(app, session, add);
   add_disk_commands(app, session, add);
+  add_backup_commands(app, session, add);
 }
 
 Result<void> check_target_options(Session& session, const CLI::App& app) {
@@ -139,7 +156,7 @@ Result<void> check_target_options(Session& session, const CLI::App& app) {
   if (app.count("--token-file") > 0) return reject("--token-file has no effect without --server");
   const char* const variable = std::getenv("RAGFS_SERVER");
   if (variable == nullptr || *variable == '\0' || session.in_shell() ||
-      is_one_of({"serve", "config", "version", "completion", "complete-paths", "page"})) {
+      is_one_of({"serve", "mount", "config", "version", "completion", "complete-paths", "page"})) {
     return {};
   }
   const std::string unsupported = fmt::format("`{}` does not support RAGFS_SERVER", command);

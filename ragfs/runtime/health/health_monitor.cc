@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/health/health_probe.h"
 #include "ragfs/runtime/health/health_rules.h"
 #include "ragfs/runtime/instance.h"
@@ -223,6 +224,8 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const std::vector<MountStatus> mounts = instance_.mounts();
   const bool has_provider = cache.configured && instance_.is_caching();
   const std::vector<ProviderDisk>& disks = cache.disks;
+  std::vector<ComponentHealth> backups;
+  for (const auto& mirror : instance_.mirrors()) backups.push_back(backup_health(mirror->status()));
   HealthReport report;
   const ForkSafeLock lock(mutex_);
   const Targets targets = targets_;  // a copy: the thread-safety analysis does not follow the lock into a lambda
@@ -243,6 +246,7 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   for (const MountStatus& mount : mounts) {
     report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id), is_blocked));
   }
+  report.components.insert(report.components.end(), backups.begin(), backups.end());
   if (has_provider) report.components.push_back(provider);
   if (instance_.lock_server() != nullptr) {
     report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0)));

@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-constexpr std::array<std::string_view, 3> kComponentKindNames = {"mount", "provider", "disk"};
+constexpr std::array<std::string_view, 4> kComponentKindNames = {"mount", "provider", "disk", "backup"};
 constexpr std::array<std::string_view, 3> kHealthStateNames = {"ok", "degraded", "down"};
 
 }  // namespace
@@ -22,7 +22,8 @@ std::string_view name_of(ComponentKind kind) { return kComponentKindNames[static
 std::string_view name_of(HealthState state) { return kHealthStateNames[static_cast<size_t>(state)]; }
 
 std::string ComponentHealth::subject() const {
-  return fmt::format("{}{} {}", kind == ComponentKind::mount ? "" : "cache ", name_of(kind), name);
+  const bool is_cache = kind == ComponentKind::provider || kind == ComponentKind::disk;
+  return fmt::format("{}{} {}", is_cache ? "cache " : "", name_of(kind), name);
 }
 
 std::string ComponentHealth::cause() const { return detail.empty() ? reason : reason + ": " + detail; }
@@ -59,6 +60,10 @@ Json components_json(const HealthReport& report) {
                     {"hint", component.hint},
                     {"since", format_rfc3339(component.since_ms * 1'000'000, TimeFraction::never)}});
     if (!component.coordination.empty()) list.back()["coordination"] = component.coordination;
+    if (component.kind != ComponentKind::backup) continue;
+    list.back()["pending"] = component.pending;
+    list.back()["lag_seconds"] = component.lag_seconds;
+    list.back()["errors"] = component.errors;
   }
   return list;
 }

@@ -1,4 +1,4 @@
-// HealthReport: the state of each mount, cache provider and cache disk of an Instance (docs/operations/monitoring.md).
+// HealthReport: the state of each mount, backup, cache provider and cache disk (docs/operations/monitoring.md).
 //
 // Thread-safety: value types and pure functions.
 #pragma once
@@ -14,7 +14,7 @@ namespace ragfs {
 
 class MetricsPage;
 
-enum class ComponentKind : uint8_t { mount, provider, disk };
+enum class ComponentKind : uint8_t { mount, provider, disk, backup };
 enum class HealthState : uint8_t { ok, degraded, down };
 
 // These return the name of the enumerator.
@@ -23,7 +23,7 @@ std::string_view name_of(HealthState state);
 
 struct ComponentHealth {
   ComponentKind kind = ComponentKind::mount;
-  std::string name;  // the mount path, the provider's name, or the disk's directory
+  std::string name;  // the mount path, the provider's name, the disk's directory, or MOUNT:NAME of a backup
   std::string type;  // of the backend or provider; "disk"
   HealthState state = HealthState::ok;
   // In the state `ok`, only `hint` may be set. Only `detail` may name a host path or a server address.
@@ -32,8 +32,12 @@ struct ComponentHealth {
   std::string hint;          // what the operator should do
   int64_t since_ms = 0;      // Unix time at which the state began
   std::string coordination;  // the mode of a cached mount: host, redis or revalidate; otherwise ""
+  // Of a backup; see BackupStatus.
+  uint64_t pending = 0;
+  double lag_seconds = 0;
+  uint64_t errors = 0;
 
-  // Returns "mount /local", "cache provider redis" or "cache disk /ssd".
+  // Returns "mount /local", "backup /local:b", "cache provider redis" or "cache disk /ssd".
   std::string subject() const;
   // Returns the reason, followed by the detail.
   std::string cause() const;

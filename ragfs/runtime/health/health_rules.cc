@@ -110,6 +110,24 @@ ComponentHealth disk_health(const ProviderDisk& disk) {
                               fmt::format("the disk is {}", disk.state_name()), disk.reason, hint);
 }
 
+ComponentHealth backup_health(const BackupStatus& backup) {
+  constexpr double kMaxLagSeconds = 300;  // as in the alert RagfsBackupLagging
+  ComponentHealth health{.kind = ComponentKind::backup,
+                         .name = backup.mount + ":" + backup.name,
+                         .type = backup.type,
+                         .pending = backup.pending,
+                         .lag_seconds = backup.lag_seconds,
+                         .errors = backup.errors};
+  const auto as = state_setter(health);
+  if (!backup.error.empty()) {
+    return as(HealthState::down, "changes cannot be copied to the backup", backup.error,
+              "remove the cause; copying then resumes by itself");
+  }
+  if (backup.lag_seconds <= kMaxLagSeconds) return health;
+  return as(HealthState::degraded, "the backup is more than 5 minutes behind", "",
+            "wait for a new backup to fill; otherwise check the latency of its storage");
+}
+
 std::string storage_hint(Storage storage, ErrorCode code) {
   const bool is_denied = code == ErrorCode::permission_denied;
   switch (storage) {

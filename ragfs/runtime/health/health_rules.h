@@ -10,6 +10,7 @@
 
 #include "ragfs/config.h"
 #include "ragfs/error.h"
+#include "ragfs/mirror/backup_status.h"
 #include "ragfs/provider.h"
 #include "ragfs/runtime/caching/cache_layer.h"
 #include "ragfs/runtime/health/health_report.h"
@@ -33,6 +34,7 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
 // The Redis server that holds the path locks.
 ComponentHealth lock_server_health(const std::optional<Error>& failure);
 ComponentHealth disk_health(const ProviderDisk& disk);
+ComponentHealth backup_health(const BackupStatus& backup);
 
 // These two say what the operator should check after a failure. The text names no host path or server address.
 std::string storage_hint(Storage storage, ErrorCode code);

@@ -161,12 +161,20 @@ function componentTable(components) {
   return table({Name: "", Kind: "optional", State: "number"}, components.map((component) => [
     [h("strong", {}, component.kind === "disk" ? diskName(component.name) : component.name),
       component.coordination && h("small", {}, `Coordination: ${component.coordination}`),
+      component.kind === "backup" && h("small", {}, backupProgress(component)),
       component.reason && h("small", {class: "problem"}, component.reason),
       component.hint && h("small", {}, `Advice: ${component.hint}`),
       component.state !== "ok" && h("small", {}, `Since ${format.date(component.since)}`)],
-    {mount: `Mount · ${component.type}`, provider: "Cache provider", disk: "Cache disk"}[component.kind],
+    {mount: `Mount · ${component.type}`, backup: `Backup · ${component.type}`, provider: "Cache provider",
+      disk: "Cache disk"}[component.kind],
     h("span", {class: `badge ${component.state}`}, component.state),
   ]));
+}
+
+function backupProgress({pending, lag_seconds, errors}) {
+  const lag = pending === 0 ? "Up to date"
+    : `${format.plural(pending, "change")} pending, ${format.count(Math.ceil(lag_seconds))} s behind`;
+  return errors === 0 ? lag : `${lag} · ${format.plural(errors, "error")} since the start`;
 }
 
 // A server without tokens numbers its disks instead of naming them.
