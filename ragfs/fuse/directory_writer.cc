@@ -5,6 +5,12 @@
 #include "ragfs/fuse/errors.h"
 
 namespace ragfs::fuse {
+namespace {
+
+// In kvfs, mkdir() creates an empty file, and a rename does not replace its target.
+bool has_only_keys(const FileSystemTraits& traits) { return traits.implicit_directories && !traits.object_store; }
+
+}  // namespace
 
 Result<LockedPaths> DirectoryWriter::lock(std::initializer_list<Name> names) {
   Result<LockedPaths> locked = resolver_.lock_names(names, PathLockKind::subtree);
@@ -33,12 +39,17 @@ Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
   const Path& path = locked->paths[0];
   const FileInfo info{.mode = tree_.stores_attributes(path) ? mode & 07777 : kDefaultDirMode,
                       .kind = FileKind::directory};
-  if (const Result<void> made = tree_.fs().mkdir(call_context(), path, info.mode); !made) {
+  if (const Result<void> made = store_directory(path, info.mode); !made) {
     return std::unexpected(made.error());
   }
   Node node = nodes_.add(path, FileKind::directory, nullptr);
   nodes_.set_unstored(node.id, tree_.traits(path).implicit_directories && is_missing(tree_.stat(path)));
   return NodeInfo{std::move(node), info};
+}
+
+Result<void> DirectoryWriter::store_directory(PathView path, uint32_t mode) {
+  if (has_only_keys(tree_.traits(path))) return {};
+  return tree_.fs().mkdir(call_context(), path, mode);
 }
 
 bool DirectoryWriter::has_unstored_children(PathView path) {
@@ -55,7 +66,7 @@ void DirectoryWriter::preserve_open_files(PathView path) {
 // to stay.
 void DirectoryWriter::keep_directory(NodeId id, PathView path) {
   if (!tree_.traits(path).implicit_directories || !is_missing(tree_.stat(path))) return;
-  (void)tree_.fs().mkdir(call_context(), path, kDefaultDirMode);
+  (void)store_directory(path, kDefaultDirMode);
   nodes_.set_unstored(id, is_missing(tree_.stat(path)));
 }
 
@@ -105,6 +116,8 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
 Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
   constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // an object store copies every file
   if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
+    // No reader can notice the gap, because that data is private to this process and both paths are locked.
+    if (has_only_keys(tree_.traits(to))) (void)tree_.fs().remove(call_context(), to);
     return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);

@@ -27,6 +27,7 @@ class DirectoryWriter {
 
  private:
   Result<LockedPaths> lock(std::initializer_list<Name> names);
+  Result<void> store_directory(PathView path, uint32_t mode);
   bool has_unstored_children(PathView path);
   void preserve_open_files(PathView path);
   Result<void> move_stored(PathView from, PathView to);

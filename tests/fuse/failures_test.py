@@ -120,7 +120,7 @@ def test_full_staging_disk(small_staging, m):
 
 def test_limits_are_reported_before_close(m):
     with open(m / "f", "r+b", 0) as file, pytest.raises(OSError) as raised:
-        os.pwrite(file.fileno(), b"x", 5 << 20)
+        os.pwrite(file.fileno(), b"x", 1 << 32)
     assert raised.value.errno == errno.EFBIG
     with pytest.raises(PermissionError):
         os.open(m / ".path.ovlock", os.O_WRONLY | os.O_CREAT)

@@ -225,6 +225,16 @@ def test_modes_and_times(root, a, b):
     assert (b / "f").read_bytes() == b"data"
 
 
+def test_creator_can_write_a_read_only_file(local_root, mount):
+    m = mount(local_root, prefix=["setpriv", "--bounding-set=-dac_override,-dac_read_search"])
+    for name, flags, mode in ("exclusive", os.O_EXCL, 0o444), ("private", 0, 0o400), ("log", os.O_APPEND, 0o444):
+        with open(os.open(m / name, os.O_WRONLY | os.O_CREAT | flags, mode), "wb", 0) as file:
+            file.write(b"one")
+            os.fsync(file)
+            file.write(b"two")
+        assert (m / name).read_bytes() == b"onetwo" and stat.S_IMODE(os.stat(f"{local_root}/{name}").st_mode) == mode
+
+
 def test_inode_numbers(sqlite_root, mount):
     m = mount(sqlite_root)
     (m / "d").mkdir()
@@ -277,14 +287,15 @@ def test_directory_without_a_marker_outlives_its_last_file(s3_root, mount):
 def test_several_backends_without_their_queues(tmp_path, local_root, mount):
     mounts = [{"path": f"/{name}", "type": f"{name}fs"} for name in ("kv", "mem", "queue")]
     mounts.append({"path": "/sealed", "type": "localfs", "local_dir": local_root})
-    config = {"storage": {"agfs": {"mounts": mounts, "encryption": {"root_key_env": "ROOT_KEY"}}}}
-    (tmp_path / "ragfs.yaml").write_text(json.dumps(config))
+    storage = {"agfs": {"mounts": mounts, "encryption": {"root_key_env": "ROOT_KEY"}}}
+    (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps(storage)}")
     m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})
     assert os.listdir(m.path) == ["kv", "mem", "sealed"] and not (m / "queue").exists()
     for name in os.listdir(m.path):
         (m / name / "d/e").mkdir(parents=True)
         for data in b"small", os.urandom(LARGE_BYTES):
-            (m / name / "d/e/f").write_bytes(data)
+            (m / name / "d/temp").write_bytes(data)
+            (m / name / "d/temp").rename(m / name / "d/e/f")
             append(m / name / "d/e/f", b"+")
             with open(m / name / "d/e/f", "rb", 0) as file:
                 assert read_uncached(file) == data + b"+"
