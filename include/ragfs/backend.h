@@ -34,9 +34,10 @@ void add_flags(Result<FileStatus>& result, ResultFlags flags);
 
 // The changes of set_attributes(). The library requests one change per call.
 struct AttributeChange {
-  std::optional<uint64_t> size = {};  // bytes; as FileSystem::truncate()
-  std::optional<uint32_t> mode = {};  // as FileSystem::chmod()
-  bool touch = false;                 // as FileSystem::touch(), which also creates a missing file
+  std::optional<uint64_t> size = {};     // bytes; as FileSystem::truncate()
+  std::optional<uint32_t> mode = {};     // as FileSystem::chmod()
+  bool touch = false;                    // as FileSystem::touch(), which also creates a missing file
+  std::optional<int64_t> mtime_ns = {};  // as FileSystem::set_mtime()
 };
 
 // The precondition of rename().
@@ -111,7 +112,7 @@ class Backend {
   // default fails with not_supported.
   virtual FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
                                                std::optional<std::string_view> replacement);
-  // The default stores no modes. It reads and rewrites the file, so it can undo a concurrent write by another process.
+  // The default stores no modes or given times. It rewrites the file, so it can undo a write by another process.
   virtual FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change);
   // The default succeeds only if traits().durability is `sync`.
   virtual Result<void> sync(const Context& ctx, PathView path);

@@ -107,6 +107,9 @@ FlaggedResult<bool> Backend::compare_and_swap(const Context& /*ctx*/, PathView p
 FlaggedResult<void> Backend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (change.size) return resize_by_writing(*this, call, path, *change.size);
+    if (change.mtime_ns) {
+      return fail(ErrorCode::not_supported, fmt::format("{}: {} cannot set a time", path.text(), traits_.type));
+    }
     if (!change.mode) return touch_by_writing(*this, call, path);
     const Result<FileStatus> status = stat(ctx, path);
     if (!status) return std::unexpected(status.error());

@@ -5,6 +5,7 @@
 #include <exception>
 
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -40,8 +41,7 @@ BackendFileSystem::BackendFileSystem(std::shared_ptr<Backend> backend, SlowCalls
     : backend_(std::move(backend)), slow_calls_(std::move(slow_calls)) {}
 
 template <typename Call>
-auto BackendFileSystem::run(Operation operation, PathView path, const Call& call) {
-  if (is_counted(operation)) stats_.record_batch(operation, 1);
+auto BackendFileSystem::run_uncounted(Operation operation, PathView path, const Call& call) {
   if (slow_calls_.threshold_ns == 0) return catch_exceptions(*backend_, path, call);
   const int64_t start_ns = Clock::system().monotonic_ns();
   auto result = catch_exceptions(*backend_, path, call);
@@ -51,6 +51,12 @@ auto BackendFileSystem::run(Operation operation, PathView path, const Call& call
                              result.has_value() ? nullptr : &result.error());
   }
   return result;
+}
+
+template <typename Call>
+auto BackendFileSystem::run(Operation operation, PathView path, const Call& call) {
+  if (is_counted(operation)) stats_.record_batch(operation, 1);
+  return run_uncounted(operation, path, call);
 }
 
 template <typename Call>
@@ -88,6 +94,7 @@ FlaggedResult<std::vector<FileInfo>> BackendFileSystem::read_dir(const Context& 
 Result<FileInfo> BackendFileSystem::stat(const Context& ctx, PathView path) {
   Result<FileStatus> status = run(Operation::stat, path, [&] { return backend_->stat(ctx, path); });
   if (!status) return std::unexpected(std::move(status.error()));
+  if (!status->version.empty()) status->info.version_hash = hash64(status->version);
   return std::move(status->info);
 }
 
@@ -171,6 +178,10 @@ FlaggedResult<void> BackendFileSystem::touch(const Context& ctx, PathView path) 
   return run(Operation::touch, path, [&] { return backend_->set_attributes(ctx, path, {.touch = true}); });
 }
 
+FlaggedResult<void> BackendFileSystem::set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) {
+  return run(Operation::touch, path, [&] { return backend_->set_attributes(ctx, path, {.mtime_ns = mtime_ns}); });
+}
+
 FlaggedResult<void> BackendFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return run(Operation::chmod, path, [&] { return backend_->set_attributes(ctx, path, {.mode = mode}); });
 }
@@ -231,21 +242,21 @@ std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx
 // Searches. No cache stores their listings, so a local directory can skip the stat call for each entry.
 
 Result<std::vector<TreeEntry>> BackendFileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return catch_exceptions(*backend_, path, [&] { return FileSystem::tree(ctx, path, options); });
+  return run_uncounted(Operation::tree, path, [&] { return FileSystem::tree(ctx, path, options); });
 }
 
 Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                          const GlobOptions& options) {
   Context search = ctx;
   search.names_only = true;
-  return catch_exceptions(*backend_, path, [&] { return FileSystem::glob(search, path, pattern, options); });
+  return run_uncounted(Operation::glob, path, [&] { return FileSystem::glob(search, path, pattern, options); });
 }
 
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
   Context search = ctx;
   search.names_only = !traits().recursive_listing && !traits().database;  // batches are bounded by the listed sizes
-  return catch_exceptions(*backend_, path, [&] { return FileSystem::grep(search, path, options, sink); });
+  return run_uncounted(Operation::grep, path, [&] { return FileSystem::grep(search, path, options, sink); });
 }
 
 }  // namespace ragfs

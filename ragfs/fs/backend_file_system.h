@@ -46,6 +46,7 @@ class BackendFileSystem : public FileSystem {
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
@@ -73,6 +74,8 @@ class BackendFileSystem : public FileSystem {
   // Runs and counts `call`, catches its exceptions, and reports it if it is slow.
   template <typename Call>
   auto run(Operation operation, PathView path, const Call& call);
+  template <typename Call>
+  auto run_uncounted(Operation operation, PathView path, const Call& call);
   template <typename Call>
   auto run_batch(Operation operation, size_t count, const Call& call);
 

@@ -79,6 +79,9 @@ class ForwardingFileSystem : public FileSystem {
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return self().forward(Operation::touch, ctx, [&](FileSystem& fs) { return fs.touch(ctx, path); });
   }
+  FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override {
+    return self().forward(Operation::touch, ctx, [&](FileSystem& fs) { return fs.set_mtime(ctx, path, mtime_ns); });
+  }
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return self().forward(Operation::chmod, ctx, [&](FileSystem& fs) { return fs.chmod(ctx, path, mode); });
   }

@@ -62,6 +62,9 @@ class CallRecorder final : public FileSystem {
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return record<FlaggedResult<void>>("touch", ctx, path);
   }
+  FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override {
+    return record<FlaggedResult<void>>("set_mtime", ctx, path, mtime_ns);
+  }
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return record<FlaggedResult<void>>("chmod", ctx, path, mode);
   }
@@ -192,6 +195,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.compare_and_remove(ctx, from, "old");
     (void)fs.truncate(ctx, from, 5U);
     (void)fs.touch(ctx, from);
+    (void)fs.set_mtime(ctx, from, 9);
     (void)fs.chmod(ctx, from, 0700U);
     (void)fs.sync(ctx, from);
     (void)fs.read_dir(ctx, from);

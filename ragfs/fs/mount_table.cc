@@ -353,6 +353,11 @@ Result<void> MountTable::sync(const Context& ctx, PathView path) {
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->sync(ctx, p); });
 }
 
+FlaggedResult<void> MountTable::set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) {
+  if (is_reserved(*this, path)) return fail_reserved(path);
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->set_mtime(ctx, p, mtime_ns); });
+}
+
 FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
   if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });

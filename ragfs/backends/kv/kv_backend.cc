@@ -138,7 +138,7 @@ FlaggedResult<bool> KvBackend::compare_and_swap(const Context& /*ctx*/, PathView
 }
 
 FlaggedResult<void> KvBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
-  if (change.mode) return Backend::set_attributes(ctx, path, change);  // modes are fixed
+  if (change.mode || change.mtime_ns) return Backend::set_attributes(ctx, path, change);  // neither can be set
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
   if (!change.size) return drop_value(put(path, it ? (*it)->second.bytes : Bytes()));  // touch

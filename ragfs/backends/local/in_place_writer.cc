@@ -10,6 +10,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/backends/local/rewrite_lock.h"
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/timespec.h"
 #include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
@@ -163,6 +164,20 @@ FlaggedResult<void> InPlaceWriter::touch(TrackedCall& call, PathView path) {
   const int result = set_mtime(files_, file->fd.get());
   if (result < 0) return fail_errno(result, path);
   return syncer_.sync_change(path, file->fd.get());
+}
+
+FlaggedResult<void> InPlaceWriter::set_time(TrackedCall& call, PathView path, int64_t mtime_ns) {
+  const auto status = paths_.stat_path(call, path);
+  if (!status) return std::unexpected(status.error());
+  if (!S_ISDIR(status->st_mode) && !S_ISREG(status->st_mode)) return check_regular_file(path, *status);
+  if (S_ISREG(status->st_mode) && status->st_nlink > 1) call.flags.aliased = true;
+  auto opened = paths_.open(call, path, O_RDONLY);
+  if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  const timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT}, timespec_of_ns(mtime_ns)};
+  const int result = retry_interrupted([&] { return files_.futimens(opened->fd.get(), times); });
+  if (result < 0) return fail_errno(result, path);
+  return syncer_.sync_change(path, opened->fd.get());
 }
 
 FlaggedResult<void> InPlaceWriter::chmod(TrackedCall& call, PathView path, uint32_t mode) {

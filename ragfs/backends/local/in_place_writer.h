@@ -24,6 +24,7 @@ class InPlaceWriter {
   FlaggedResult<void> truncate(TrackedCall& call, PathView path, uint64_t size);
   // Does not create a missing file.
   FlaggedResult<void> touch(TrackedCall& call, PathView path);
+  FlaggedResult<void> set_time(TrackedCall& call, PathView path, int64_t mtime_ns);
   // Errors: also permission_denied for set-user-ID or set-group-ID on a file, and as check_directory_mode().
   FlaggedResult<void> chmod(TrackedCall& call, PathView path, uint32_t mode);
 

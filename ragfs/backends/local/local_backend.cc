@@ -125,6 +125,7 @@ FlaggedResult<bool> LocalBackend::compare_and_swap(const Context& ctx, PathView 
 FlaggedResult<void> LocalBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (change.size) return in_place_.truncate(call, path, *change.size);
+    if (change.mtime_ns) return in_place_.set_time(call, path, *change.mtime_ns);
     if (change.mode) return in_place_.chmod(call, path, *change.mode);
     FlaggedResult<void> touched = in_place_.touch(call, path);
     if (touched || touched.error().code != ErrorCode::not_found) return touched;

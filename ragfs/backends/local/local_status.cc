@@ -14,7 +14,10 @@ FileInfo info_of(std::string_view name, const struct stat& status) {
                 .mtime_ns = to_ns(status.st_mtim),
                 .kind = FileKind::other,
                 .aliased = !S_ISDIR(status.st_mode) && status.st_nlink > 1};
-  if (S_ISREG(status.st_mode)) info.kind = FileKind::file;
+  if (S_ISREG(status.st_mode)) {
+    info.kind = FileKind::file;
+    info.version_hash = hash64(version_of(status));
+  }
   if (S_ISDIR(status.st_mode)) info.kind = FileKind::directory;
   return info;
 }

@@ -284,6 +284,7 @@ FlaggedResult<bool> MemBackend::compare_and_swap(const Context& /*ctx*/, PathVie
 
 FlaggedResult<void> MemBackend::set_attributes(const Context& /*ctx*/, PathView path, const AttributeChange& change) {
   if (change.size) return truncate(path, *change.size);
+  if (change.mtime_ns) return set_mtime(path, *change.mtime_ns);
   return change.mode ? chmod(path, *change.mode) : touch(path);
 }
 
@@ -305,6 +306,15 @@ Result<void> MemBackend::touch(PathView path) {
   auto node = find_or_add_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   touch_node(**node);
+  return {};
+}
+
+Result<void> MemBackend::set_mtime(PathView path, int64_t mtime_ns) {
+  const ForkSafeWriterLock lock(lock_);
+  MemNode* node = mem_find(*root_, path);
+  if (node == nullptr) return fail_at(ErrorCode::not_found, path);
+  node->mtime_ns = mtime_ns;
+  node->version = ++last_version_;
   return {};
 }
 

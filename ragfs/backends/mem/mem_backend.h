@@ -50,6 +50,7 @@ class MemBackend final : public Backend {
 
   Result<void> truncate(PathView path, uint64_t size);
   Result<void> touch(PathView path);
+  Result<void> set_mtime(PathView path, int64_t mtime_ns);
   Result<void> chmod(PathView path, uint32_t mode);
   // The copy shares the buffer.
   Result<WriteResult> copy(PathView from, PathView to);

@@ -334,6 +334,7 @@ FlaggedResult<void> SqlBackend::set_attributes(const Context& ctx, PathView path
     if (!entry) return std::unexpected(entry.error());
     if (!*entry && change.touch) return drop_value(write_in(table, path, "", 0, WriteFlag::create));
     if (!*entry) return fail_at(ErrorCode::not_found, path);
+    if (change.mtime_ns) return table.set_time(path, *change.mtime_ns);
     if (change.mode) return table.set_mode(path, *change.mode & kModeBits);
     if ((*entry)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (!change.size) return table.set_time(path, clock_.wall_ns());
