@@ -71,6 +71,8 @@ ragfs_library(backends_serverinfo ragfs/backends/serverinfo DEPS ragfs_fs ragfs_
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/*" PROFILE hot DEPS ragfs_coordination ragfs_locks)
 
+ragfs_library(mirror ragfs/mirror DEPS ragfs_encryption ragfs_backends_local PkgConfig::JSON)
+
 ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
 ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
 ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_index)
@@ -89,7 +91,7 @@ if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
 ragfs_library(runtime "ragfs/runtime;ragfs/runtime/*"
-              DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_locks_redis
+              DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_mirror ragfs_locks_redis
                    ragfs_coordination_host ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
@@ -101,9 +103,11 @@ if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/dispatch/openapi.h ragfs::server::openapi_yaml)
   include(cmake/Console.cmake)
 endif()
+ragfs_library(fuse ragfs/fuse FEATURE FUSE DEPS ragfs_runtime PkgConfig::FUSE)
 ragfs_library(cli "ragfs/cli;ragfs/cli/*" PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/commands/serve.cc ragfs/cli/admin/server_client.cc
                 DEPS ragfs_server PkgConfig::CURL)
+ragfs_only_with(FUSE ragfs_cli SOURCES ragfs/cli/mount/mount.cc DEPS ragfs_fuse)
 
 add_executable(ragfs ragfs/cli/main.cc)
 target_link_libraries(ragfs PRIVATE ragfs_cli)

@@ -23,6 +23,7 @@ nav:
       - guides/yuanrong.md
       - guides/engines.md
       - guides/several-hosts.md
+      - guides/mount.md
       - guides/console.md
       - guides/embedding.md
   - Operations:
@@ -46,6 +47,9 @@ nav:
       - internals/consistency.md
       - internals/model.md
       - internals/design.md
+      - internals/large-files.md
       - internals/s3-writes.md
+      - internals/fuse.md
+      - internals/mirror.md
       - internals/formats.md
       - internals/cases.md

@@ -52,7 +52,8 @@ void bind_git(ClientClass& type);        // git_*; called by bind_mounts() if gi
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
 // Creates the value of `client->async_locks`.
 std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client);
-// Stops the AsyncLocks thread of every client. Must run before the interpreter is finalized, with the GIL.
-void stop_async_locks();
+// Stops the AsyncLocks thread of every client, and waits for its backups, because Python may never destroy it. Must run
+// before the interpreter is finalized, with the GIL.
+void prepare_clients_for_exit();
 
 }  // namespace ragfs::python

@@ -9,6 +9,7 @@
 
 #include "python/bind.h"
 #include "ragfs/base/features.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs::python {
 namespace {
@@ -108,8 +109,8 @@ class MetricList {
     item["scale"] = scale;
     list_.append(item);
   }
-  void gauge(const std::string& name, double number) {
-    py::dict item = new_metric(name, py::dict(), "gauge");
+  void gauge(const std::string& name, double number, const py::dict& labels = py::dict()) {
+    py::dict item = new_metric(name, labels, "gauge");
     item["value"] = number;
     list_.append(item);
   }
@@ -181,6 +182,17 @@ void cache_metrics(const CacheReport& report, MetricList& out) {
   out.counter("ragfs_cache_policy_bypasses_total", py::dict(), count("bypass"));
 }
 
+void backup_metrics(const BackupStatus& status, MetricList& out) {
+  for (const auto& [name, value] : metrics_of(status)) {
+    const py::dict series = labels({{"mount", status.mount}, {"backend", status.name}});
+    if (name.ends_with("_total")) {
+      out.counter(name, series, static_cast<uint64_t>(value));
+    } else {
+      out.gauge(name, value, series);
+    }
+  }
+}
+
 py::object metrics(BoundClient& self) {
   MetricList out;
   const LockReport locks = self.client->locks().leases().report();
@@ -212,6 +224,7 @@ py::object metrics(BoundClient& self) {
   }
   const CacheReport cache = self.client->instance().cache_report();
   if (cache.configured) cache_metrics(cache, out);
+  for (const auto& mirror : self.client->instance().mirrors()) backup_metrics(mirror->status(), out);
   return out.take();
 }
 

@@ -97,8 +97,7 @@ PYBIND11_MODULE(ragfs_python, module) {
              [] { rp::value_or_throw(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
-  // The threads of the asynchronous lock calls must stop before the interpreter is finalized.
-  py::module_::import("atexit").attr("register")(py::cpp_function(&rp::stop_async_locks));
+  py::module_::import("atexit").attr("register")(py::cpp_function(&rp::prepare_clients_for_exit));
   // If this throws, each later import also raises ImportError, because pybind11 registers a class only once. The extra
   // reference keeps the classes registered.
   rp::check_openviking_version(module.inc_ref(), /*importing=*/true);

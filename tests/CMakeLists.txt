@@ -61,6 +61,7 @@ ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers
 ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)
+ragfs_test(mirror FOLDERS ragfs/mirror tests/mirror DEPS ragfs_runtime)
 ragfs_test(mooncake_fence FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc DEPS ragfs_test_servers RUNS ragfs)
 ragfs_test(recovery FOLDERS tests/recovery DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
 ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)

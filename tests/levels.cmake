@@ -35,7 +35,7 @@ set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryL
            "^engines[.]CaseC08[.]FallsBackToSocket")
 
 # These cases leave the process as they found it, so ./test runs those of one suite together.
-set(batched "^(cache|contract|coherence|fs)[.]" "^(s3|sql)[.]")
+set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|coordination|store)[.]")

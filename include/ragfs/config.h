@@ -373,10 +373,11 @@ struct Config {
   ServerConfig server;
   PythonConfig python;
 
-  // These fields are not configuration keys. The parser fills in the first three.
+  // These fields are not configuration keys. The parser fills in the first four.
   std::string source;                        // the file name; "" = built by a program
   std::map<std::string, FieldPlace> places;  // by field path, "storage.agfs.mounts[0].path"
   std::vector<std::string> warnings;
+  bool is_ov_conf = false;         // the file is OpenViking's
   bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.

@@ -179,6 +179,9 @@ ClientResult<std::string> ClientMounts::mount(const std::string& type, const std
       return fail_with("AGFSMountPointExistsError", fmt::format("mount point already exists: {}", mount_path->text()));
     }
   }
+  if (parameters.contains("backups") && parameters["backups"].is_object() && mount_path->text() != "/local") {
+    return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}: only /local can have backups", text));
+  }
   MountConfig config;
   config.path = mount_path->text();
   config.type = type;
@@ -195,6 +198,13 @@ ClientResult<std::string> ClientMounts::mount(const std::string& type, const std
                                    "the encryption section to its constructor",
                                    flag));
     }
+  }
+  const bool wants_plaintext =
+      !parameters.value("server_encryption_enabled", true) || !parameters.value("primary_encryption_enabled", true);
+  if (!config.backups.empty() && encrypts_ && wants_plaintext) {
+    return fail_with("AGFSConfigError",
+                     "configuration error: the client has a key, so 'server_encryption_enabled' and "
+                     "'primary_encryption_enabled' must be true");
   }
   return attach(*opened);
 }

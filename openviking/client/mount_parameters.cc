@@ -61,6 +61,8 @@ class MountParameters {
     if (!error_) error_ = Error{code, std::move(message)};
   }
 
+  std::vector<std::string>& warnings() { return warnings_; }
+
   // Returns the first error, or else the warnings.
   Result<std::vector<std::string>> finish() {
     // These are keys of a mount in the YAML file. Ignoring one could weaken security or consistency.
@@ -89,7 +91,7 @@ class MountParameters {
   const Json& parameters_;
   const std::string prefix_;
   // ClientMounts reads the first three for all types of backend.
-  OptionNames used_ = {"durability", "server_encryption_enabled", "primary_encryption_enabled"};
+  OptionNames used_ = {"durability", "server_encryption_enabled", "primary_encryption_enabled", "backups"};
   std::vector<std::string> warnings_;
   std::optional<Error> error_;
 };
@@ -175,17 +177,49 @@ std::string_view kind_of(const Json& value) {
   return "string";
 }
 
+void parse_backup(MountParameters& in, const Json& item, MountConfig& backup) {
+  const auto member = [](const Json& object, const char* key) { return object.contains(key) ? object[key] : Json(); };
+  if (!member(item, "name").is_string() || !member(item, "backend").is_string()) {
+    return in.reject("each item of 'backups' needs a name and a backend");
+  }
+  backup.name = item["name"].get<std::string>();
+  backup.type = item["backend"].get<std::string>();
+  const std::string prefix = fmt::format("backup '{}': ", backup.name);
+  const Json enabled = member(member(item, "encryption"), "enabled");
+  if (!enabled.is_null() && !enabled.is_boolean()) return in.reject(prefix + "encryption.enabled must be a boolean");
+  backup.encrypted = enabled != false;
+  const Json params = member(item, "params").is_null() ? Json::object() : item["params"];
+  if (!params.is_object() || params.contains("backups") || params.contains("durability")) {
+    return in.reject(prefix + "params must be an object without 'backups' and 'durability'");
+  }
+  const auto ignored = parse_mount_parameters(params, /*has_runtime=*/false, backup);
+  if (!ignored) return in.reject(prefix + ignored.error().message, ignored.error().code);
+  if (backup.type == "s3fs" && backup.s3.bucket.empty()) return in.reject(prefix + "bucket is required");
+  for (const std::string& warning : *ignored) in.warnings().push_back(prefix + warning);
+  warn_unless_used(item, prefix, {"name", "backend", "params", "encryption"}, Json::object(), in.warnings());
+}
+
+void parse_backups(MountParameters& in, MountConfig& mount) {
+  const Json backups = in.peek("backups");
+  if (!backups.is_structured())
+    return in.reject(fmt::format("'backups' must be a JSON object/array, got {}", kind_of(backups)));
+  if (!backups.contains("items") || !backups["items"].is_array()) return in.reject("'backups' needs a list 'items'");
+  const Json provider = backups.value("provider", Json("filesystem"));
+  if (provider != "filesystem" && provider != "cache") in.reject("backups provider must be 'filesystem' or 'cache'");
+  for (const Json& item : backups["items"]) parse_backup(in, item, mount.backups.emplace_back());
+  in.read("backup_compare_ms", mount.backup_compare_ms);
+  if (mount.backup_compare_ms < 100 || mount.backup_compare_ms > static_cast<int64_t>(kDayMs)) {
+    in.reject(fmt::format("backup_compare_ms must be between 100 and {}", kDayMs));
+  }
+  // The other keys configure upstream's log.
+  const Json defaults = {{"provider", "filesystem"}, {"initial_partitions", 16}, {"checkpoint_interval_secs", 86'400}};
+  warn_unless_used(backups, "backups option ", {"items", "service_name"}, defaults, in.warnings());
+}
+
 }  // namespace
 
 Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, bool has_runtime, MountConfig& mount) {
   const std::string& type = mount.type;
-  if (const auto backups = parameters.find("backups"); backups != parameters.end()) {
-    if (!backups->is_structured()) {
-      return fail(ErrorCode::config, fmt::format("'backups' must be a JSON object/array, got {}", kind_of(*backups)));
-    }
-    return fail(ErrorCode::config,
-                "'backups': replicating a mount to other backends (multi-write) is not supported yet");
-  }
   // Only the type is checked here. Encryption depends on whether the client has a key, and ClientMounts::mount()
   // rejects a true flag if it has none.
   for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
@@ -194,6 +228,7 @@ Result<std::vector<std::string>> parse_mount_parameters(const Json& parameters, 
     }
   }
   MountParameters in(parameters, type);
+  if (parameters.contains("backups")) parse_backups(in, mount);
   if (type == "localfs") {
     in.read("local_dir", mount.local_dir);
     if (mount.local_dir.empty()) in.reject("local_dir is required in configuration", ErrorCode::plugin);

@@ -10,6 +10,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/redis/redis_config.h"
+#include "ragfs/config/backup_rules.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/config/storage_location.h"
@@ -72,18 +73,11 @@ class Validator {
     add_problem(env_field, "both an environment variable and a file are set; remove one of them");
   }
 
+  void require(const feature::Feature& needed, const std::string& field) {
+    if (!needed.built) add_problem(field, needed.missing_message());
+  }
+
   void check_features() {
-    const auto require = [&](const feature::Feature& needed, const std::string& field) {
-      if (!needed.built) add_problem(field, needed.missing_message());
-    };
-    for (size_t i = 0; i < config_.mounts.size(); ++i) {
-      const MountConfig& mount = config_.mounts[i];
-      const std::string field = fmt::format("{}[{}]", kMountsKey, i);
-      if (mount.type == "s3fs") require(feature::kS3, field + ".type");
-      if (mount.sql.backend == "postgresql") require(feature::kPostgres, field + ".sql.backend");
-      if (mount.sql.backend == "mariadb") require(feature::kMariadb, field + ".sql.backend");
-      if (mount.queue.in_redis) require(feature::kRedis, field + ".queue.in_redis");
-    }
     if (config_.cache.enabled && config_.cache.provider == "redis") require(feature::kRedis, kCachePrefix + "provider");
     if (!config_.cache.coordination.redis.endpoints.empty()) {
       require(feature::kRedis, kCachePrefix + "coordination.redis");
@@ -116,27 +110,42 @@ class Validator {
                     fmt::format("the storage of {} overlaps that of {}; mount only the outer directory or prefix",
                                 mount.path, config_.mounts[j].path));
       }
-      if (mount.type == "localfs" && mount.local_dir.empty()) {
-        add_problem(field + ".local_dir", "is missing; localfs needs the directory to mount");
+      check_storage(mount, field);
+      for (size_t j = 0; j < mount.backups.size(); ++j) {
+        const std::string backup_field = fmt::format("{}.backups[{}]", field, j);
+        check_storage(mount.backups[j], backup_field);
+        const Result<void> valid = check_backup(mount, mount.backups[j], config_.mounts);
+        if (!valid) add_problem(backup_field, valid.error().message);
       }
-      const MountConfig defaults;
-      check_mount_type("localfs", mount, field + ".local_dir", !mount.local_dir.empty());
-      if (!mount.is_persistent() && !mount.durability.empty() && mount.durability != "none") {
-        add_problem(field + ".durability",
-                    fmt::format("{} cannot be guaranteed: this {} keeps its data in memory; remove the key",
-                                mount.durability, mount.type));
-      }
-      if ((mount.type == "custom") != (mount.custom_backend != nullptr)) {
-        add_problem(field + ".type", "must be custom if, and only if, the program sets custom_backend");
-      }
-      check_mount_type("s3fs", mount, field + ".s3", mount.s3 != defaults.s3);
-      if (mount.type == "s3fs") check_s3(mount.s3, field + ".s3.");
-      check_mount_type("memfs", mount, field + ".capacity_bytes", mount.capacity_bytes != defaults.capacity_bytes);
-      check_mount_type("memfs", mount, field + ".max_entries", mount.max_entries != defaults.max_entries);
-      check_mount_type("sqlfs", mount, field + ".sql", mount.sql != defaults.sql);
-      check_mount_type("queuefs", mount, field + ".queue", mount.queue != defaults.queue);
-      if (mount.type == "sqlfs") check_sql(mount.sql, field + ".sql.");
     }
+  }
+
+  // For a mount or a backup.
+  void check_storage(const MountConfig& mount, const std::string& field) {
+    if (mount.type == "s3fs") require(feature::kS3, field + ".type");
+    if (mount.sql.backend == "postgresql") require(feature::kPostgres, field + ".sql.backend");
+    if (mount.sql.backend == "mariadb") require(feature::kMariadb, field + ".sql.backend");
+    if (mount.queue.in_redis) require(feature::kRedis, field + ".queue.in_redis");
+    if (mount.type == "localfs" && mount.local_dir.empty()) {
+      add_problem(field + ".local_dir", "is missing; localfs needs the directory to mount");
+    }
+    const MountConfig defaults;
+    check_mount_type("localfs", mount, field + ".local_dir", !mount.local_dir.empty());
+    if (!mount.is_persistent() && !mount.durability.empty() && mount.durability != "none") {
+      add_problem(field + ".durability",
+                  fmt::format("{} cannot be guaranteed: this {} keeps its data in memory; remove the key",
+                              mount.durability, mount.type));
+    }
+    if ((mount.type == "custom") != (mount.custom_backend != nullptr)) {
+      add_problem(field + ".type", "must be custom if, and only if, the program sets custom_backend");
+    }
+    check_mount_type("s3fs", mount, field + ".s3", mount.s3 != defaults.s3);
+    if (mount.type == "s3fs") check_s3(mount.s3, field + ".s3.");
+    check_mount_type("memfs", mount, field + ".capacity_bytes", mount.capacity_bytes != defaults.capacity_bytes);
+    check_mount_type("memfs", mount, field + ".max_entries", mount.max_entries != defaults.max_entries);
+    check_mount_type("sqlfs", mount, field + ".sql", mount.sql != defaults.sql);
+    check_mount_type("queuefs", mount, field + ".queue", mount.queue != defaults.queue);
+    if (mount.type == "sqlfs") check_sql(mount.sql, field + ".sql.");
   }
 
   void check_s3(const S3Section& s3, const std::string& field) {

@@ -124,7 +124,8 @@ TEST(Config, ValidatesMounts) {
   EXPECT_NE(parse_error("storage: {agfs: {mounts: [{path: /, type: memfs, local_dir: /x}]}}")
                 .find("applies only to type localfs, not to memfs"),
             std::string::npos);
-  EXPECT_NE(parse_error("storage: {agfs: {mounts: [{path: /, type: memfs, backups: [x]}]}}").find("multi-write"),
+  EXPECT_NE(parse_error("storage: {agfs: {mounts: [{path: /, type: memfs, backups: [{name: primary, type: memfs}]}]}}")
+                .find("unique name"),
             std::string::npos);
   EXPECT_NE(
       parse_error("storage: {agfs: {mounts: [{path: /, type: sqlfs, sql: {backend: mariadb}}]}}").find("database: is"),

@@ -65,10 +65,12 @@ void append_markdown(const Section& section, const void* owner, const std::strin
     out += fmt::format("| `{}` | {} | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
                        field.reloadable ? "SIGHUP" : "restart", field.description);
   }
-  const MountConfig mount;  // supplies the defaults for the only list of sections
+  const MountConfig mount;  // supplies the defaults for the lists of mounts and backups
   for (const Field& field : section.fields) {
     const std::string field_path = key_path_in(path, field.name);
-    if (field.kind == FieldKind::section) {
+    if (field.kind == FieldKind::section && path.ends_with(".backups[]")) {
+      out += fmt::format("\n`{}` has the same keys as in a mount.\n", field.name);
+    } else if (field.kind == FieldKind::section) {
       append_markdown(*field.section, field.member_of(owner), field_path, out);
     } else if (field.kind == FieldKind::section_list) {
       append_markdown(*field.section, &mount, field_path + "[]", out);

@@ -12,6 +12,26 @@ constexpr int64_t kMaxCacheTtlSeconds = 315'360'000;  // ten years
 constexpr int64_t kMaxProviderTimeoutMs = 60'000;
 constexpr double kMaxLockSecs = 1e9;  // about 30 years; much longer times would overflow the nanosecond clock
 
+const Section& backup_fields() {
+  static const Section spec{
+      "Storage that receives a copy of the mount in the background. Deletions are copied too.",
+      {
+          field("name", &MountConfig::name).help("Unique name, for reports and metrics.").is_required().not_empty(),
+          field("type", &MountConfig::type)
+              .help("Backend that stores the copy.")
+              .is_required()
+              .one_of({"localfs", "memfs", "s3fs", "sqlfs"}),
+          field("local_dir", &MountConfig::local_dir)
+              .help("localfs: the directory. While it does not exist, the backup counts as down.")
+              .is_host_path(),
+          section("s3", &MountConfig::s3, s3_fields()),
+          section("sql", &MountConfig::sql, sql_fields()),
+          field("encrypted", &MountConfig::encrypted).help("Encrypt the copy if the mount is encrypted."),
+      },
+      {}};
+  return spec;
+}
+
 const Section& mount_fields() {
   static const Section spec{
       "The mounts that make up the tree.",
@@ -53,9 +73,13 @@ const Section& mount_fields() {
                   "Run `grep` on cached listings and read its files through the cache. If false, it reads the backend "
                   "and nothing is added to the cache; localfs still uses files that are cached in memory. The results "
                   "are the same. Default: true for s3fs, and for sqlfs except in a single command or with `shared`."),
+          section_list("backups", &MountConfig::backups, backup_fields()),
+          field("backup_compare_ms", &MountConfig::backup_compare_ms)
+              .help("Pause between two comparisons of the whole mount with each backup. They find outside changes, and "
+                    "those of a process that was killed.")
+              .range(100, kDayMs, "ms"),
       },
-      {{"backups", "replicating a mount to other backends (multi-write) is not supported yet"},
-       removed_key("cached_walks")}};
+      {removed_key("cached_walks")}};
   return spec;
 }
 
@@ -75,13 +99,13 @@ const Section& negative_fields() {
 const Section& prefetch_fields() {
   static const Section spec{
       "Background reads of objects that are likely to be requested next: the abstracts below a listed directory or "
-      "tree, the files after two sequential reads, the files named in an overview, and the hot keys of a subtree that "
+      "tree, the other files of an S3 directory that is read in turn, the files after two sequential reads, the files "
+      "named in an overview, and the hot keys of a subtree that "
       "comes into use.",
       {
           field("enabled", &PrefetchSection::enabled)
-              .help(
-                  "`true`: all of these reads, on all mounts. `false`: none. Unset: only the abstracts, only on S3 and "
-                  "database servers, and not in a single CLI command."),
+              .help("`true`: all of these reads, on all mounts. `false`: none. Unset: only the abstracts on S3 and "
+                    "database servers and the files of S3 directories, and not in a single CLI command."),
           field("concurrency", &PrefetchSection::concurrency)
               .help("Maximum number of concurrent prefetch reads.")
               .range(1, 64),
@@ -275,7 +299,8 @@ const Section& coordination_fields() {
 std::vector<Field> cache_limit_fields() {
   return {
       field("max_file_size_bytes", &CacheConfig::max_file_size_bytes)
-          .help("Larger files are not cached. A cache in memory also rejects files above an eighth of its size.")
+          .help("Larger files in S3 or SQL are cached in blocks, unless this is below 1 MiB. Other larger files are "
+                "not cached. A cache in memory also rejects whole files above an eighth of its size.")
           .range(1, 1 << 30),
       field("max_listing_bytes", &CacheConfig::max_listing_bytes)
           .help("Larger directory listings are not cached. An encoded entry takes about 64 bytes.")

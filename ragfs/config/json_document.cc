@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cstdlib>
 #include <ranges>
 #include <sstream>
@@ -90,7 +91,11 @@ const nlohmann::json& JsonDocument::at(std::string_view key) const {
   static const nlohmann::json kAbsent;
   const nlohmann::json* value = &root_;
   for (const auto name : std::views::split(key, '.')) {
-    const auto found = value->find(std::string(name.begin(), name.end()));
+    const std::string text(name.begin(), name.end());
+    size_t index = SIZE_MAX;
+    (void)std::from_chars(text.data(), text.data() + text.size(), index);
+    const bool is_element = value->is_array() && index < value->size();
+    const auto found = is_element ? value->begin() + static_cast<std::ptrdiff_t>(index) : value->find(text);
     if (found == value->end()) return kAbsent;
     value = &*found;
   }

@@ -1,6 +1,7 @@
 // JsonDocument: OpenViking's ov.conf as JSON, with the line of each key for error messages.
 //
-// A key is a path of names that are joined by dots, such as "storage.agfs.backend".
+// A key is a path of names that are joined by dots, such as "storage.agfs.backend". A number selects an element of a
+// list.
 // Thread safety: a value type.
 #pragma once
 

@@ -60,13 +60,13 @@ KeyNames other_keys(const JsonDocument& conf, const std::string& section, const 
 
 bool uses_ov_provider(const JsonDocument& conf) {
   return conf.at("storage.agfs.cachefs.backend") == "cache" || conf.at("storage.agfs.queuefs.backend") == "cache" ||
-         conf.at("storage.agfs.pathlock.provider") == "cache";
+         conf.at("storage.agfs.pathlock.provider") == "cache" || conf.at("storage.agfs.backups.provider") == "cache";
 }
 
 // Reads single values with OpenViking's conversions. An invalid value is reported, and then treated as absent.
 class OvValues {
  public:
-  // `config` must already have its final number of mounts.
+  // `config` must already have its final number of mounts and backups.
   OvValues(const JsonDocument& conf, Config& config, ParseReport& report) : conf_(conf), report_(report) {
     visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
       members_[path] = {&field, field.address(const_cast<void*>(owner))};
@@ -267,9 +267,7 @@ class Translator {
       values_.error("storage.agfs.mounts",
                     "is valid only in a RAGFS configuration file, which is YAML and must not begin with '{'");
     }
-    if (conf_.has("storage.agfs.backups")) {
-      values_.error("storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
-    }
+    read_backups(mount);
     mount.path = "/local";
     if (out_.cached_traversal) mount.cached_grep = true;
     // OpenViking matches a prefix relative to the mount. The module also matches it as an absolute path.
@@ -280,15 +278,58 @@ class Translator {
     const std::string backend = values_.choice("storage.agfs.backend", {"local", "memory", "s3"});
     values_.record_place("storage.agfs.backend", "storage.agfs.mounts[0].type");
     mount.type = backend == "memory" ? "memfs" : backend + "fs";
-    if (backend == "s3") read_s3(mount.s3);
+    if (backend == "s3") read_s3("storage.agfs.s3", "storage.agfs.mounts[0].s3", mount.s3);
     if (backend != "local") return;
     mount.local_dir = workspace_path(values_.text("storage.workspace", "./data")) + "/viking";
     values_.record_place("storage.workspace", "storage.agfs.mounts[0].local_dir");
   }
 
-  void read_s3(S3Section& s3) {
-    const std::string section = "storage.agfs.s3";
-    const std::string path = "storage.agfs.mounts[0].s3";
+  void read_backups(MountConfig& mount) {
+    const std::string section = "storage.agfs.backups";
+    if (conf_.has(section) && !conf_.at(section).is_object()) return values_.error(section, "must be a section");
+    const std::string items = section + ".items";
+    if (conf_.has(items) && !conf_.at(items).is_array()) return values_.error(items, "must be a list");
+    (void)values_.choice(section + ".provider", {"filesystem", "cache"});
+    for (size_t i = 0; i < mount.backups.size(); ++i) {
+      read_backup(fmt::format("{}.{}", items, i), fmt::format("storage.agfs.mounts[0].backups[{}]", i),
+                  mount.backups[i]);
+    }
+  }
+
+  void read_backup(const std::string& item, const std::string& path, MountConfig& backup) {
+    values_.record_place(item, path);
+    backup.name = values_.text(item + ".name");
+    backup.encrypted = values_.boolean(item + ".encryption.enabled", true);
+    if (!conf_.has(item + ".backend")) return values_.error(item + ".backend", "is missing; use local or s3");
+    const std::string backend =
+        values_.choice(item + ".backend", {"local", "memory", "s3", "localfs", "memfs", "s3fs", "sqlfs"});
+    backup.type = backend == "memory" ? "memfs" : backend.ends_with("fs") ? backend : backend + "fs";
+    std::string params = item + ".params";
+    if (!conf_.has(params)) params = item + ".backend_params";
+    if (!conf_.has(params)) params = key_path_in(item, backend);
+    if (backend == "s3") read_s3(params, path + ".s3", backup.s3);
+    if (backend == "local") {
+      const std::string fallback = values_.text("storage.workspace", "./data") + "/_backups/" + backup.name;
+      backup.local_dir = workspace_path(values_.text(params + ".workspace", fallback));
+    }
+    // With the name of a plugin, the parameters are those of the module's mount().
+    if (backend == "localfs") backup.local_dir = workspace_path(values_.text(params + ".local_dir"));
+    if (backend == "s3fs") {
+      for (const Field& field : s3_fields().fields)
+        values_.copy(key_path_in(params, field.name), path + ".s3." + field.name);
+      backup.s3.given_secret_access_key = values_.secret(params + ".secret_access_key");
+      if (!backup.s3.access_key_id.empty()) backup.s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";  // see read_s3()
+    }
+    if (backend == "sqlfs") {
+      for (const Field& field : sql_fields().fields)
+        values_.copy(key_path_in(params, field.name), path + ".sql." + field.name);
+      backup.sql.db_path = workspace_path(values_.text(params + ".db_path"));
+      backup.sql.given_password = values_.secret(params + ".password");
+    }
+  }
+
+  // `section` is the key in ov.conf, and `path` the RAGFS key of `s3`.
+  void read_s3(const std::string& section, const std::string& path, S3Section& s3) {
     values_.record_place(section, path);
     KeyNames names = {"bucket",
                       "region",
@@ -355,7 +396,8 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   OvSettings settings;
   Config& config = settings.config;
   config.mounts_come_later = scope == OvScope::module;
-  if (scope == OvScope::command) config.mounts.emplace_back();
+  if (scope == OvScope::command)
+    config.mounts.emplace_back().backups.resize(conf.at("storage.agfs.backups.items").size());
   ParseReport report;
   config.source = report.file = conf.file();
   Translator(conf, settings, report).run(scope);
@@ -385,6 +427,13 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   const std::string agfs = "storage.agfs.";
   warn_unless_known(agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"});
   warn_unless_known(agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"});
+  for (const std::string& key : other_keys(conf, agfs + "backups", {"items"})) {
+    warn_if(true, key, "has no effect, because RAGFS keeps no log for its backups");
+  }
+  for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {
+    warn_unless_known(fmt::format("{}backups.items.{}", agfs, i),
+                      {"name", "backend", "params", "backend_params", "local", "s3", "encryption"});
+  }
   warn_unless_known("cache", {"provider", "params"});
   for (const std::string name : {"timeout", "path", "port", "log_level", "url", "mode", "impl", "retry_times",
                                  "use_ssl", "lib_path", "redirects"}) {

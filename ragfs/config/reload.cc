@@ -44,6 +44,12 @@ void add_changed_literal_secrets(const Config& running, const Config& loaded, st
         before.given_session_token != after.given_session_token) {
       keys.emplace_back("storage.agfs.s3.secret_key");
     }
+    const auto secret = [](const MountConfig& backup) { return backup.s3.given_secret_access_key; };
+    const std::vector<MountConfig>& backups = running.mounts[i].backups;
+    if (backups.size() == loaded.mounts[i].backups.size() &&
+        !std::ranges::equal(backups, loaded.mounts[i].backups, {}, secret, secret)) {
+      keys.emplace_back("storage.agfs.backups");
+    }
   }
   const CacheConfig& before = running.cache;
   const CacheConfig& after = loaded.cache;
@@ -61,8 +67,9 @@ ConfigChanges merge_reloadable(const Config& running, const Config& loaded) {
   visit_fields(config_section(), &loaded, "",
                [&](const std::string& key, const Field&, const void* owner) { loaded_owners[key] = owner; });
   ConfigChanges changes{.next = running};
-  // The keys of a mount contain its position, so they are comparable only if the number of mounts is the same.
-  const bool same_mounts = running.mounts.size() == loaded.mounts.size();
+  // The keys of a mount contain its position, so they are comparable only with as many mounts and backups.
+  const auto backups = [](const MountConfig& mount) { return mount.backups.size(); };
+  const bool same_mounts = std::ranges::equal(running.mounts, loaded.mounts, {}, backups, backups);
   if (!same_mounts) changes.need_restart.emplace_back("storage.agfs.mounts");
   visit_fields(config_section(), &changes.next, "", [&](const std::string& key, const Field& field, const void* owner) {
     if (!same_mounts && key.starts_with("storage.agfs.mounts[")) return;

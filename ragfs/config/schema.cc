@@ -81,7 +81,7 @@ Json value_as_json(const Field& field, const void* owner) {
 Json field_schema(const Field& field, const void* owner) {
   if (field.kind == FieldKind::section) return section_schema(*field.section, field.member_of(owner));
   if (field.kind == FieldKind::section_list) {
-    const MountConfig mount;  // the only list of sections
+    const MountConfig mount;  // also the type of a backup
     return {{"type", "array"}, {"description", field.description}, {"items", section_schema(*field.section, &mount)}};
   }
   Json out = type_schema(field);

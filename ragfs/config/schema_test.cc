@@ -29,7 +29,7 @@ TEST(ConfigSchema, CheckedInSchemaIsUpToDate) {
 TEST(ConfigSchema, HasExactlyTheKeysOfTheParser) {
   const auto schema = nlohmann::json::parse(config_schema_json());
   Config config;
-  config.mounts.emplace_back();
+  config.mounts.emplace_back().backups.emplace_back();
   size_t fields = 0;
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field&, const void*) {
     const nlohmann::json* current = &schema;

@@ -47,6 +47,7 @@ class UnusedKeyRules {
       prefix_ = fmt::format("storage.agfs.mounts[{}].", i);
       add_mount_rules(config.mounts[i]);
       add_storage_rules(config.mounts[i]);
+      add_backup_rules(config.mounts[i]);
     }
   }
 
@@ -189,6 +190,17 @@ class UnusedKeyRules {
               "without a root key; set storage.agfs.encryption", RuleKind::if_mentioned);
   }
 
+  void add_backup_rules(const MountConfig& mount) {
+    unused_if(mount.backups.empty(), {"backup_compare_ms"}, "without backups; add one", RuleKind::disabled);
+    const std::string mount_prefix = prefix_;
+    for (size_t i = 0; i < mount.backups.size(); ++i) {
+      prefix_ = fmt::format("{}backups[{}].", mount_prefix, i);
+      unused_if(mount.backups[i].encrypted && !(mount.encrypted && config_.encryption.given()), {"encrypted"},
+                "unless the mount is encrypted; encrypt the mount", RuleKind::if_mentioned);
+      add_storage_rules(mount.backups[i]);
+    }
+  }
+
   void add_storage_rules(const MountConfig& mount) {
     const S3Section& s3 = mount.s3;
     const bool https = s3.endpoint.starts_with("https://");
@@ -221,7 +233,7 @@ bool is_in_section(std::string_view path, std::string_view section) {
 // Returns the paths of the keys whose values differ from the defaults.
 std::vector<std::string> changed_keys(const Config& config) {
   Config defaults;
-  defaults.mounts.resize(config.mounts.size());
+  for (const MountConfig& mount : config.mounts) defaults.mounts.emplace_back().backups.resize(mount.backups.size());
   std::map<std::string, std::string> values;
   visit_fields(config_section(), &defaults, "", [&](const std::string& path, const Field& field, const void* owner) {
     values[path] = field_value_text(field, owner);

@@ -33,6 +33,7 @@ bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
 bool is_lock_file_name(std::string_view name) { return name == ".path.ovlock" || name.starts_with(kExactLockPrefix); }
 
 bool is_internal_name(std::string_view name) {
+  if (is_mirror_file_name(name)) return true;
   return name.starts_with('.') && (is_lock_file_name(name) || name == ".redirect.json" || name == ".sync_log.json");
 }
 

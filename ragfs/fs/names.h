@@ -8,7 +8,17 @@
 
 namespace ragfs {
 
-// Returns true for files that RAGFS stores next to user files: lock files, and ".redirect.json" and
+// The files of a mirror (docs/internals/mirror.md). The first is in the primary, and the others are in the backup.
+// The ID has no leading dot, so that `rm -r *` removes it together with the data.
+inline constexpr std::string_view kMirrorIdPath = "/ragfs-mirror.id";
+inline constexpr std::string_view kMirrorRecordPath = "/.ragfs-mirror.owned";
+inline constexpr std::string_view kMirrorDigestsPath = "/.ragfs-mirror.digests";
+
+inline bool is_mirror_file_name(std::string_view name) {
+  return name == kMirrorIdPath.substr(1) || name == kMirrorRecordPath.substr(1) || name == kMirrorDigestsPath.substr(1);
+}
+
+// Returns true for files that RAGFS stores next to user files: lock files, a mirror's files, and ".redirect.json" and
 // ".sync_log.json", the metadata of upstream's multi-write feature (`storage.agfs.backups`). They are omitted from
 // listings, and users must not create them.
 bool is_internal_name(std::string_view name);

@@ -2,11 +2,13 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/config/backup_rules.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/encryption/encrypted_file_system.h"
@@ -15,6 +17,7 @@
 #include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/mirrors.h"
 #include "ragfs/runtime/setup/private_files.h"
 
 namespace ragfs {
@@ -91,6 +94,9 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
 }
 
 Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount) const {
+  for (const MountConfig& backup : mount.backups) {
+    if (auto valid = check_backup(mount, backup, {&mount, 1}); !valid) return std::unexpected(valid.error());
+  }
   return ragfs::open_backend(mount, config_.cache, redis_);
 }
 
@@ -159,13 +165,17 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
 }
 
 Result<void> Instance::publish(const OpenedMount& mount) {
+  const std::shared_ptr<const KeyRing> keys = mount.config.encrypted ? keys_ : nullptr;
   const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
   if (mount.backend->traits().control) return mounts_.add(mount, uncached);
-  auto encrypted = with_encryption(mount.cache, uncached, mount.config.encrypted ? keys_ : nullptr, mount.path);
+  auto encrypted = with_encryption(mount.cache, uncached, keys, mount.path);
   if (!encrypted) return std::unexpected(std::move(encrypted.error()));
+  const auto mirrors = open_mirrors(mount, keys, log_);
+  if (!mirrors) return std::unexpected(mirrors.error());
   cache()->add(mount);
-  Result<void> added = mounts_.add(mount, *std::move(encrypted));
+  Result<void> added = mounts_.add(mount, with_mirrors(*std::move(encrypted), *mirrors), *mirrors);
   if (!added) cache()->remove(*mount.cache);
+  if (added) std::ranges::for_each(*mirrors, &Mirror::start);
   return added;
 }
 
@@ -194,9 +204,11 @@ Result<void> Instance::unmount(PathView path) {
 
 void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
   if (!caching_) return;
+  std::vector<Path> paths;
   for (const LockRequest& request : requests) {
-    if (const auto path = Path::parse(request.path)) cache()->suspect(*path);
+    if (auto path = Path::parse(request.path)) cache()->suspect(paths.emplace_back(*std::move(path)));
   }
+  if (paths.size() > 1) cache()->revalidate(paths);
 }
 
 std::vector<MountStatus> Instance::mounts() const { return mounts_.statuses(); }
@@ -257,13 +269,16 @@ Instance::~Instance() {
   constexpr int64_t kTimeoutMs = 1'000;
   locks_->shut_down();  // before the cache closes, because lock files may be removed through it
   (void)close(Deadline::in_ms(kTimeoutMs));
+  Mirror::stop(mirrors());
 }
 
 Result<void> Instance::close(Deadline deadline) {
   if (closed_.exchange(true)) return {};
   health_.stop();
   caching_ = false;
-  return cache() == nullptr ? Result<void>() : cache()->close(deadline);
+  Result<void> closed = cache() == nullptr ? Result<void>() : cache()->close(deadline);
+  Mirror::close(mirrors());
+  return closed;
 }
 
 }  // namespace ragfs

@@ -64,6 +64,8 @@ class Instance {
   std::vector<MountStatus> mounts() const;
   std::vector<MountOperations> operations() const;  // call statistics per mount
   std::vector<MountedBackend> backends() const;
+  // The mirrors of all mounts, one for each backup.
+  std::vector<std::shared_ptr<Mirror>> mirrors() const { return mounts_.mirrors(); }
   // Warnings of the backends, each prefixed with its mount path.
   std::vector<std::string> backend_warnings() const;
   // True if the mount that contains `path` reads the whole file even for a range, as an encrypted mount does.
@@ -94,7 +96,8 @@ class Instance {
   Result<void> start_cache(const OpenedMount& first, std::vector<std::string>& warnings);
   // Checks that the backend supports the path locks, and calls CacheLayer::wrap(). Errors: config.
   Result<void> add_cache(OpenedMount& mount, std::vector<std::string>& warnings);
-  // Adds the encryption and makes the mount visible. Errors: mount_point_exists; those of with_encryption().
+  // Adds the encryption and the mirrors, and makes the mount visible.
+  // Errors: mount_point_exists; those of with_encryption() and open_mirrors().
   Result<void> publish(const OpenedMount& mount);
 
   // --- The cache ---
@@ -107,6 +110,7 @@ class Instance {
   CacheReport cache_report() const;
 
   // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
+  // Then waits for the backups, for as long as Mirror::close() does.
   Result<void> close(Deadline deadline);
 
  private:

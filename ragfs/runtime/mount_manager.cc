@@ -9,6 +9,7 @@
 #include "ragfs/config/storage_location.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs {
 
@@ -64,7 +65,8 @@ void MountManager::unreserve(const std::string& location) {
   reserved_.erase(std::ranges::find(reserved_, location));
 }
 
-Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer) {
+Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer,
+                               std::vector<std::shared_ptr<Mirror>> mirrors) {
   const MountConfig& config = mount.config;
   const Path& path = mount.path;
   top_layer = std::make_shared<StatsFileSystem>(std::move(top_layer));
@@ -77,6 +79,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                 .location = storage_location(config),
                 .backend = {path.text(), mount.backend, mount.backend_calls},
                 .cache = mount.cache,
+                .mirrors = std::move(mirrors),
                 .top_layer = top_layer.get()};
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().control && !mount.backend->traits().process_local;
@@ -109,7 +112,16 @@ Result<std::shared_ptr<CachedMount>> MountManager::remove(PathView path) {
   const auto removed = table_->unmount(path);
   if (!removed) return std::unexpected(removed.error());
   (void)shared_backends_->unmount(path);
-  return extract(removed->get()).cache;
+  const Record record = extract(removed->get());
+  Mirror::stop(record.mirrors);
+  return record.cache;
+}
+
+std::vector<std::shared_ptr<Mirror>> MountManager::mirrors() const {
+  std::vector<std::shared_ptr<Mirror>> all;
+  const ForkSafeLock lock(mutex_);
+  for (const Record& record : records_) all.insert(all.end(), record.mirrors.begin(), record.mirrors.end());
+  return all;
 }
 
 std::vector<MountStatus> MountManager::statuses() const {

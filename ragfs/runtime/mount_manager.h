@@ -17,6 +17,8 @@
 
 namespace ragfs {
 
+class Mirror;
+
 // The place where a backend keeps its data.
 enum class Storage : uint8_t { memory, directory, sqlite, database_server, s3, redis, custom };
 Storage storage_of(const MountConfig& mount);
@@ -48,8 +50,10 @@ struct MountedBackend {
 class MountManager {
  public:
   // Serves `top_layer` at the path of `mount`, and counts its calls. Errors: mount_point_exists.
-  Result<void> add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer);
-  // Returns the mount's OpenedMount::cache. Calls in progress finish on the old mount. Errors: mount_point_not_found.
+  Result<void> add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer,
+                   std::vector<std::shared_ptr<Mirror>> mirrors = {});
+  // Stops the mount's mirrors, and returns its OpenedMount::cache. Calls in progress finish on the old mount.
+  // Errors: mount_point_not_found.
   Result<std::shared_ptr<CachedMount>> remove(PathView path);
 
   // Claims a storage_location() for a mount that is being opened, so that a concurrent call cannot mount overlapping
@@ -63,6 +67,7 @@ class MountManager {
   const std::shared_ptr<MountTable>& shared_backends() const { return shared_backends_; }
   std::vector<MountStatus> statuses() const;
   std::vector<MountedBackend> backends() const;
+  std::vector<std::shared_ptr<Mirror>> mirrors() const;
 
  private:
   struct Record {
@@ -70,6 +75,7 @@ class MountManager {
     std::string location;  // storage_location()
     MountedBackend backend;
     std::shared_ptr<CachedMount> cache;
+    std::vector<std::shared_ptr<Mirror>> mirrors;
     const FileSystem* top_layer = nullptr;  // the entry in table_
   };
 

@@ -111,8 +111,8 @@ def test_doctor_names_the_module(installation):
 def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, redis):
     (installation.bin / "openviking-server").unlink()  # saves the time of the probe
     (installation.folder / "data/viking").mkdir(parents=True)
-    installation.configure({"backups": {"items": []}})
-    assert "storage.agfs.backups: multi-write is not supported" in installation.doctor(CONFIG)
+    installation.configure({"backups": {"items": [{"name": "primary", "backend": "local"}]}})
+    assert "needs a unique name" in installation.doctor(CONFIG)
     installation.configure({"timeout": 30})
     assert "storage.agfs.timeout: has no effect" in installation.doctor()
 

@@ -112,9 +112,15 @@ def local_and_memory_backends(folder):
 
 
 @checks("agfs.backups", ours_only=True)
-def backups_are_rejected(folder):
+def backups_receive_the_files(folder):
     backups = {"items": [{"name": "copy", "backend": "local"}]}
-    assert "multi-write" in error_of(started(folder, backups=backups).__enter__)
+    with started(folder, backups=backups) as client:
+        client.ensure_parent_dirs("/local/a/f", ctx=CTX)
+        client.write("/local/a/f", b"x", ctx=CTX)
+        deadline = time.monotonic() + 60
+        while not (folder / "_backups/copy/a/f").exists():
+            assert time.monotonic() < deadline
+            time.sleep(0.02)
 
 
 @checks("agfs.queuefs.backend agfs.queuefs.db_path agfs.queue_db_path")

@@ -138,10 +138,9 @@ def test_ov_conf_reports_unused_keys(tmp_path):
 
     result = check(timeout=10, backups=None, cachefs={"max_file_size_bytes": 5})
     assert result.returncode == 0 and "has no effect" not in result.stderr
-    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}):
+    for agfs in ({"timeout": 30}, {"s3": {"bucket": "b"}}, {"backups": {"initial_partitions": 4}}):
         result = check(**agfs)
         assert (result.returncode, result.stderr.count("has no effect")) == (0, 1), result.stderr
-    assert check(backups={"items": []}).returncode == CONFIG
 
 
 def test_key_service_is_valid_but_never_means_plaintext(tmp_path):

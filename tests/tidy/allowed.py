@@ -36,6 +36,7 @@ SLEEPS = {
     "bench/bench_trace.cc": "simulates an agent's think time",
     "bench/bench_miss.cc": "lets new files age, because their change time cannot be set",
     "bench/bench_coalesce.cc": "the baseline: one thread sleeps for the backend's latency",
+    "tests/mirror/instance_test.cc": "polls the status that the mirror's threads update",
     "tests/proxy/fault_proxy.cc": "simulates a slow network",
     "tests/proxy/http_proxy.cc": "simulates a slow server",
     "tests/s3/s3_server.cc": "polls the state of another process",

@@ -11,7 +11,8 @@ from support import BUILD
 
 CORE = ["ragfs/base", "ragfs/fs"]
 RUNTIME = [*CORE, "ragfs/backends", "ragfs/cache", "ragfs/clients", "ragfs/config", "ragfs/coordination",
-           "ragfs/encryption", "ragfs/json", "ragfs/locks", "ragfs/providers", "ragfs/runtime", "ragfs/store"]
+           "ragfs/encryption", "ragfs/json", "ragfs/locks", "ragfs/mirror", "ragfs/providers", "ragfs/runtime",
+           "ragfs/store"]
 # Component -> the folders that it may include, besides itself and the public headers. A file belongs to the longest
 # matching entry. "*" makes each subfolder a separate component, so that one backend cannot include another.
 MAY_INCLUDE = {
@@ -41,11 +42,13 @@ MAY_INCLUDE = {
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],
     "ragfs/providers/plugin": [*CORE, "ragfs/cache", "ragfs/store/disk", "plugins/host"],
     "ragfs/providers/redis": [*CORE, "ragfs/cache", "ragfs/clients/redis"],
+    "ragfs/mirror": [*CORE, "ragfs/backends/local", "ragfs/encryption"],
     "ragfs/config": ["ragfs/base", "ragfs/clients/redis", "ragfs/json"],
     "ragfs/runtime": RUNTIME,
     "ragfs/api": ["ragfs/config", "ragfs/runtime"],
     "ragfs/server": RUNTIME,
-    "ragfs/cli": [*RUNTIME, "ragfs/server"],
+    "ragfs/fuse": RUNTIME,
+    "ragfs/cli": [*RUNTIME, "ragfs/fuse", "ragfs/server"],
     "plugins/*": ["plugins/support"],
     "plugins/host": ["ragfs/base"],
     "openviking": RUNTIME,

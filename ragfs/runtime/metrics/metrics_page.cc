@@ -9,6 +9,7 @@
 #include "ragfs/backend.h"
 #include "ragfs/build_config.h"
 #include "ragfs/fs/utf8.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs {
 namespace {
@@ -174,6 +175,11 @@ void add_instance_metrics(MetricsPage& page, const Instance& instance, const Cac
   for (const MountOperations& mount : mounts) add_operation_metrics(page, mount);
   add_cache_metrics(page, cache);
   add_backend_metrics(page, instance.backends());
+  for (const auto& mirror : instance.mirrors()) {
+    const BackupStatus status = mirror->status();
+    for (const auto& [name, value] : metrics_of(status))
+      page.add(name, value, {{"mount", status.mount}, {"backend", status.name}});
+  }
 }
 
 void add_cache_metrics(MetricsPage& page, const CacheReport& report) {

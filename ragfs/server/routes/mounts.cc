@@ -47,9 +47,10 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
                                  dump(Json(path.text())), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
-    // Upstream's `backups` (replication to other backends) is not supported. Pass the key with a placeholder value, so
-    // that the parser's error explains this.
-    const auto yaml = key == "backups" ? Result<std::string>("[]") : config_value(key, value);
+    if (key == "backups") {
+      return fail_client_safe(ErrorCode::config, "backups (multi-write) can be set only in the configuration file");
+    }
+    const auto yaml = config_value(key, value);
     if (!yaml) return std::unexpected(yaml.error());
     text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
   }

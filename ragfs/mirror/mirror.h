@@ -1,0 +1,111 @@
+// Mirror: keeps one backup equal to its primary, in the background (docs/internals/mirror.md).
+//
+// One task copies the paths that this process has changed. Another compares the whole trees at the start and
+// periodically, which finds all other changes. A child of fork() starts both with its first change.
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/log.h"
+#include "ragfs/base/periodic_task.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/mirror/backup_status.h"
+#include "ragfs/mirror/change_set.h"
+#include "ragfs/mirror/tree_pair.h"
+
+namespace ragfs {
+
+class Mirror {
+ public:
+  // `compare_ms` is the pause between two comparisons; 0 = none, for a short command. Sends no request.
+  Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backup, int64_t compare_ms,
+         std::shared_ptr<Log> log);
+  ~Mirror();
+
+  // Errors: config if the backup responds by `deadline`, and is encrypted differently than configured.
+  Result<void> check_encryption(Deadline deadline);
+  // Begins a comparison. The backup counts as lagging until that has succeeded.
+  void start();
+  // Queues a path after it has changed in the primary. Never waits for I/O.
+  void add_change(PathView path, ChangeScope scope);
+  // Sends no request.
+  BackupStatus status() const;
+
+  // Reads both trees completely, and reports their differences. Changes nothing.
+  // Errors: those of the storage. After an unreadable path, the others are still compared.
+  Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
+  // Like verify(), but removes the differences. With `force`, it also accepts a primary that is empty or was replaced,
+  // and overwrites unrelated files that have the path of a file in the primary.
+  Result<void> synchronize(const Context& ctx, bool force = false, std::function<void(uint64_t bytes)> on_file = {});
+
+  // Ends the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a backup
+  // fails, makes no progress for 5 s, or needs more than 60 s. Later changes are still copied.
+  static void close(std::span<const std::shared_ptr<Mirror>> mirrors);
+  // Calls close() and ends the tasks. A mirror whose storage hangs is leaked, so that the process can exit.
+  static void stop(std::span<const std::shared_ptr<Mirror>> mirrors);
+
+ private:
+  // The work that one task has taken and not completed.
+  struct Work {
+    size_t paths = 0;
+    int64_t oldest_ns = INT64_MAX;
+    bool is_running = false;
+    std::string error;
+    // Asking a backup that is down is cheap. Repeating other failures may mean comparing a tree.
+    Backoff while_down{250, 4'000};
+    Backoff while_failing{250, 60'000};
+  };
+  struct State {
+    ChangeSet queued;
+    Work copying;
+    Work comparing;
+    bool is_flush_requested = false;  // the next round of copying includes the failed paths
+    bool is_comparison_requested = false;
+    bool has_changes_since_close = false;
+    uint64_t errors = 0;
+    int64_t compared_at_secs = 0;
+  };
+  // Belongs to the copying task.
+  struct Retry {
+    ChangeSet failed;
+    Deadline due;
+    bool is_down = false;
+  };
+
+  Result<TreePair> open_trees(const Context& ctx, bool for_writing);
+  ChangeSink change_sink();
+  Deadline copy_changes();
+  Deadline compare_all();
+  // Records and logs the result of a task's round. Returns the time of the retry; never() after a success.
+  Deadline record_result(Work State::* task, const Result<void>& result, bool is_down);
+  // Returns false if there is nothing to wait for.
+  bool request_flush();
+  void wait_for_flush(int64_t start_ns);
+  void log(LogLevel level, std::string_view action, std::string_view message) const;
+  void reset_in_child();
+
+  const std::shared_ptr<PrimaryStore> primary_;
+  BackupStore backup_;
+  const int64_t compare_ms_;
+  const std::shared_ptr<Log> log_;
+  MirrorCounters counters_;
+  Retry retry_;
+  std::atomic<bool> is_inherited_{false};  // in a child of fork(), before its first change
+  mutable Mutex mutex_;
+  CondVar round_ended_;
+  State state_ RAGFS_GUARDED_BY(mutex_);
+  std::shared_ptr<Mirror> leaked_ RAGFS_GUARDED_BY(mutex_);
+  PeriodicTask copier_{"ragfs-mirror", [this] { return copy_changes(); }};
+  PeriodicTask comparer_{"ragfs-compare", [this] { return compare_all(); }};
+  const ForkGuard fork_guard_{[this] { reset_in_child(); }};
+};
+
+}  // namespace ragfs

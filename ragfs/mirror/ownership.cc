@@ -1,0 +1,137 @@
+#include "ragfs/mirror/ownership.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+namespace ragfs {
+namespace {
+
+constexpr std::string_view kOtherPrimary = "is empty, unmounted, or not the one that this backup was copied from";
+
+}  // namespace
+
+std::unexpected<Error> reject_primary(std::string_view problem) {
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("the primary {}, so the backup is kept; restore the primary, or overwrite the backup with "
+                          "`ragfs backup verify --repair --force`",
+                          problem));
+}
+
+Result<void> Ownership::check_primary() const {
+  const Result<std::optional<uint64_t>> id = trees_.primary.read_id(trees_.ctx);
+  if (!id) return std::unexpected(id.error());
+  return *id == record_.primary_id() ? Result<void>() : reject_primary(kOtherPrimary);
+}
+
+// A primary with another ID is accepted only if the backup loses nothing by that, as after a complete restore.
+Result<void> Ownership::accept_primary(OwnershipRecord& record) const {
+  const Result<std::optional<uint64_t>> id = trees_.primary.read_id(trees_.ctx);
+  if (!id) return std::unexpected(id.error());
+  if (*id == record.primary_id()) return {};
+  const auto check_restored = [&](const ComparedPath& item) -> Result<void> {
+    if (item.state == PathState::equal || item.state == PathState::missing || !record.owns(item.path)) return {};
+    const Result<bool> is_loss = trees_.has_files(trees_.target, item.path);
+    if (!is_loss) return std::unexpected(is_loss.error());
+    return *is_loss ? reject_primary(kOtherPrimary) : Result<void>();
+  };
+  if (!force_ && !record.owned_roots().empty()) {
+    if (auto restored = trees_.compare(PathView(), /*read_all=*/false, check_restored); !restored) return restored;
+  }
+  const Result<uint64_t> accepted = trees_.primary.read_or_create_id(trees_.ctx);
+  if (!accepted) return std::unexpected(accepted.error());
+  record.set_primary_id(*accepted);
+  return {};
+}
+
+Result<void> Ownership::update(const BackupStore::RecordEdit& edit) {
+  auto updated = trees_.backup.update_record(trees_.ctx, trees_.target.fs(), [&](OwnershipRecord& record) {
+    const Result<void> accepted = accept_primary(record);
+    return accepted ? edit(record) : accepted;
+  });
+  if (!updated) return std::unexpected(std::move(updated.error()));
+  record_ = *std::move(updated);
+  ++trees_.counters.steps;
+  return {};
+}
+
+Result<void> Ownership::claim_existing(OwnershipRecord& record, PathView root) const {
+  const Context& ctx = trees_.ctx;
+  const auto original = trees_.find(trees_.source, root);
+  if (!original) return std::unexpected(original.error());
+  const auto copy = trees_.find(trees_.target, root);
+  if (!copy) return std::unexpected(copy.error());
+  if (!*original || !*copy || (*original)->kind != (*copy)->kind || (*copy)->kind == FileKind::other) return {};
+  if (!(*copy)->is_dir()) {
+    const Result<DataSource> content = trees_.source.open(ctx, root);
+    if (!content) return std::unexpected(content.error());
+    record.set_owned(root, force_ || trees_.target.has_content(ctx, root, **copy, *content).value_or(false));
+    return {};
+  }
+  const Result<bool> is_taken_over = trees_.primary.was_copied_by_upstream(ctx, root, trees_.backup.options().name);
+  if (!is_taken_over) return std::unexpected(is_taken_over.error());
+  record.set_owned(root, true);
+  if (*is_taken_over) return {};
+  return trees_.compare(root, /*read_all=*/false, [&](const ComparedPath& item) {
+    const bool is_overwritten = force_ && item.state == PathState::different && item.target->kind == item.source->kind;
+    if (item.state != PathState::equal && item.state != PathState::missing && !is_overwritten) {
+      record.set_owned(item.path, false);
+    }
+    return Result<void>();
+  });
+}
+
+Result<void> Ownership::claim(std::span<const PathView> paths) {
+  return update([&](OwnershipRecord& record) -> Result<void> {
+    std::set<PathView> unowned;
+    for (const PathView path : paths) {
+      if (!record.owns(path)) unowned.insert(record.boundary(path));
+    }
+    if (unowned.empty()) return {};
+    const std::vector<PathView> roots(unowned.begin(), unowned.end());
+    const std::vector<Result<FileInfo>> originals = trees_.source.fs().stat_many(trees_.ctx, roots);
+    const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, roots);
+    // A path that fails here stays unowned. Copying it then fails, which does not hold up the others.
+    for (size_t i = 0; i < roots.size(); ++i) {
+      if (!originals[i]) continue;
+      if (!copies[i] && is_absence(copies[i].error().code)) record.set_owned(roots[i], true);
+      if (copies[i] && !claim_existing(record, roots[i])) record.set_owned(roots[i], false);
+    }
+    return {};
+  });
+}
+
+Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) const {
+  std::vector<Path> existing;
+  for (const ComparedTree* tree : {&trees_.source, &trees_.target}) {
+    if (roots.empty()) break;
+    const auto entries = tree->fs().read_dir(trees_.ctx, PathView());
+    if (!entries) return std::unexpected(entries.error());
+    std::set<std::string_view> names;
+    for (const FileInfo& entry : *entries) names.insert(entry.name);
+    for (Path& root : std::exchange(roots, {})) {
+      (names.contains(root.view().name()) ? existing : roots).push_back(std::move(root));
+    }
+  }
+  return existing;
+}
+
+Result<void> Ownership::release_unused() {
+  const auto set_all = [&](const std::vector<Path>& roots, bool owned) {
+    if (roots.empty()) return Result<void>();
+    return update([&](OwnershipRecord& record) {
+      for (const Path& root : roots) record.set_owned(root, owned);
+      return Result<void>();
+    });
+  };
+  std::vector<Path> unused = record_.owned_roots();
+  if (const auto used = extract_existing(unused); !used) return std::unexpected(used.error());
+  if (auto released = set_all(unused, false); !released) return released;
+  // Another process may have read the record just before, and be copying a new file of the same name.
+  const Result<std::vector<Path>> reused = extract_existing(unused);
+  return set_all(reused.value_or(unused), true);
+}
+
+}  // namespace ragfs

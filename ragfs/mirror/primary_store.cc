@@ -1,0 +1,79 @@
+#include "ragfs/mirror/primary_store.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/base/hash.h"
+#include "ragfs/base/random.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
+
+namespace ragfs {
+namespace {
+
+constexpr std::string_view kUpstreamProtocolPath = "/_system/.multiwrite.json";
+
+}  // namespace
+
+void PrimaryStore::follow_root() const {
+  if (LocalRoot* const root = backend_->services().local_root) root->follow();
+}
+
+bool PrimaryStore::is_excluded(PathView path) const {
+  const auto is_in = [](PathView inner, std::string_view dir) { return inner.is_within(PathView::from_normal(dir)); };
+  if (is_reserved_path(path) || is_in(path, "/lost+found")) return true;
+  if (!has_accounts_ || path.depth() < 2) return false;
+  const PathView in_account = PathView::from_normal(path.text().substr(path.prefix_bytes(1)));
+  return is_in(in_account, "/temp") || is_in(in_account, "/_system/partitions") || is_in(path, "/_system/_system") ||
+         path.text() == kUpstreamProtocolPath || path.text().starts_with("/_system/.multiwrite.catch-up.");
+}
+
+Result<std::optional<uint64_t>> PrimaryStore::read_id(const Context& ctx) const {
+  const Result<Bytes> text = files_->read(ctx, PathView::from_normal(kMirrorIdPath), 0, 0);
+  if (text) return std::optional(hash64(text->view()));
+  if (text.error().code == ErrorCode::not_found) return std::optional<uint64_t>();
+  return std::unexpected(text.error());
+}
+
+Result<uint64_t> PrimaryStore::read_or_create_id(const Context& ctx) const {
+  Result<std::optional<uint64_t>> id = read_id(ctx);
+  if (id && !*id) {
+    const std::string text = fmt::format("{:016x}{:016x}\n", random_u64(), random_u64());
+    const PathView path = PathView::from_normal(kMirrorIdPath);
+    const Result<WriteResult> created = files_->write(ctx, path, text, 0, WriteFlag::create_new);
+    if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
+    const Result<void> synced = files_->sync(ctx, path);  // losing it would stop the mirror
+    if (!synced && synced.error().code != ErrorCode::not_supported) return std::unexpected(synced.error());
+    id = read_id(ctx);
+  }
+  if (!id) return std::unexpected(id.error());
+  if (!*id) return fail(ErrorCode::not_found, std::string(kMirrorIdPath));
+  return **id;
+}
+
+Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
+  constexpr std::string_view kMigrating = R"({"protocol_version":"V2","status":"migrating"})";
+  if (!has_accounts_ || is_upstream_log_invalid_) return {};
+  const PathView path = PathView::from_normal(kUpstreamProtocolPath);
+  const Result<Bytes> text = files_->read(ctx, path, 0, 0);
+  if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
+  if (text && text->view() != kMigrating) {  // a missing file has the same effect
+    const Result<WriteResult> written = files_->write(ctx, path, kMigrating, 0, WriteFlag::create);
+    if (!written) return std::unexpected(written.error());
+  }
+  is_upstream_log_invalid_ = true;
+  return {};
+}
+
+Result<bool> PrimaryStore::was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const {
+  if (!has_accounts_ || path.depth() != 1) return false;
+  const std::string file = fmt::format("{}/_system/partitions/0/segments/manifest.json", path.text());
+  const Result<Bytes> text = files_->read(ctx, PathView::from_normal(file), 0, 0);
+  if (!text) return is_absence(text.error().code) ? Result<bool>(false) : std::unexpected(text.error());
+  const auto manifest = nlohmann::json::parse(text->view(), nullptr, /*allow_exceptions=*/false);
+  return manifest.contains("backend_states") && manifest["backend_states"].contains(std::string(backup));
+}
+
+}  // namespace ragfs

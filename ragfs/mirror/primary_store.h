@@ -1,0 +1,48 @@
+// PrimaryStore: the storage of a mount as its mirrors see it: its files, its ID, and the state of upstream's
+// multi-write.
+//
+// It bypasses the cache, so that copying evicts nothing and can continue after the cache has closed.
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "ragfs/backend.h"
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+class PrimaryStore {
+ public:
+  // `files` shows the plaintext of `backend`. A mount at /local has OpenViking's layout.
+  PrimaryStore(std::shared_ptr<Backend> backend, std::shared_ptr<FileSystem> files, PathView mount)
+      : backend_(std::move(backend)), files_(std::move(files)), has_accounts_(mount.text() == "/local") {}
+
+  FileSystem& files() const { return *files_; }
+  // Makes files() show the local directory that is now at the configured path.
+  void follow_root() const;
+  // Whether `path` and everything below it are never copied.
+  bool is_excluded(PathView path) const;
+
+  // Returns the random ID that is stored with the files, or nullopt. Errors: those of the storage.
+  Result<std::optional<uint64_t>> read_id(const Context& ctx) const;
+  Result<uint64_t> read_or_create_id(const Context& ctx) const;
+
+  // Upstream's log lacks our changes. Makes upstream copy every file at its next mount. Does nothing after a success.
+  Result<void> invalidate_upstream_log(const Context& ctx);
+  // Whether `path` is an account that upstream has replicated to the backup with that name.
+  Result<bool> was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const;
+
+ private:
+  const std::shared_ptr<Backend> backend_;
+  const std::shared_ptr<FileSystem> files_;
+  const bool has_accounts_;
+  std::atomic<bool> is_upstream_log_invalid_{false};
+};
+
+}  // namespace ragfs

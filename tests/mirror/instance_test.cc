@@ -1,0 +1,285 @@
+// Tests the mirror through an Instance, between two local directories.
+#include "ragfs/runtime/instance.h"
+
+#include <fmt/format.h>
+
+#include <chrono>
+#include <map>
+#include <random>
+#include <thread>
+
+#include "ragfs/config/loader.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/mirror/mirror.h"
+#include "tests/support/hooks/pause_points.h"
+#include "tests/support/local_tree.h"
+
+namespace ragfs {
+namespace {
+
+namespace host = std::filesystem;
+using HostFiles = std::map<std::string, std::string>;
+
+class Mirroring : public LocalTestTree {
+ protected:
+  void SetUp() override {
+    LocalTestTree::SetUp();
+    backup = base / "backup";
+    host::create_directory(backup);
+    config = Config::for_root(root);
+    config.cache.enabled = false;
+    config.log.level = "off";
+    config.mounts[0].backups = {{.type = "localfs", .local_dir = backup, .name = "b"}};
+  }
+
+  static void plant(const host::path& dir, const HostFiles& contents) {
+    for (const auto& [name, text] : contents) {
+      host::create_directories((dir / name).parent_path());
+      host_write(dir / name, text);
+    }
+  }
+  static HostFiles files_in(const host::path& dir) {
+    HostFiles found;
+    for (const auto& entry : host::recursive_directory_iterator(dir)) {
+      const std::string name = entry.path().lexically_relative(dir);
+      if (entry.is_regular_file() && !is_internal_name(name) && name != "backend_meta.json")
+        found[name] = host_read(entry);
+    }
+    return found;
+  }
+  static bool eventually(const std::function<bool()>& condition) {
+    for (const Deadline limit = Deadline::in_ms(60'000); !limit.expired();) {
+      if (condition()) return true;
+      std::this_thread::sleep_for(std::chrono::milliseconds(2));
+    }
+    return false;
+  }
+  static Mirror& mirror_of(const Instance& instance) { return *instance.mirrors().at(0); }
+  static bool catches_up(const Instance& instance) {
+    return eventually([&] { return mirror_of(instance).status().pending == 0; });
+  }
+  static bool reports(const Instance& instance, std::string_view error) {
+    return eventually([&] { return mirror_of(instance).status().error.contains(error); });
+  }
+
+  std::unique_ptr<Instance> server() { return Instance::open(config).value(); }
+  std::unique_ptr<Instance> command() {
+    Config short_lived = config;
+    short_lived.mounts[0].watch = false;
+    return Instance::open(short_lived).value();
+  }
+  std::string repair(bool force = false) { return kind(mirror_of(*command()).synchronize(ctx, force)); }
+  std::map<std::string, BackupProblem> problems() {
+    std::map<std::string, BackupProblem> found;
+    const auto add = [&](PathView path, BackupProblem problem) { found.emplace(path.text(), problem); };
+    EXPECT_EQ(kind(mirror_of(*command()).verify(ctx, {.on_problem = add})), "ok");
+    return found;
+  }
+  bool store(Instance& instance, std::string_view path, std::string_view text) {
+    return instance.fs().ensure_parent_dirs(ctx, P(path), kDefaultDirMode) &&
+           instance.fs().write(ctx, P(path), text, 0, WriteFlag::create);
+  }
+
+  host::path backup;
+  Config config;
+};
+
+TEST_F(Mirroring, CommandCopiesOnlyItsOwnChangesBeforeItExits) {
+  plant(root, {{"old", "1"}});
+  command().reset();
+  EXPECT_TRUE(host::is_empty(backup));
+  ASSERT_TRUE(store(*command(), "/a/b/new", "2"));
+  ASSERT_TRUE(command()->fs().chmod(ctx, P("/a/b/new"), 0600));
+  ASSERT_TRUE(command()->fs().rename(ctx, P("/a"), P("/c")));
+  EXPECT_EQ(files_in(backup), (HostFiles{{"c/b/new", "2"}}));
+  EXPECT_EQ(host_stat(backup / "c/b/new").st_mode & 0777, 0600U);
+}
+
+TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison) {
+  const auto mutate = [&](uint32_t seed) {
+    std::mt19937 random(seed);
+    const auto any_path = [&] {
+      std::string path;
+      for (auto depth = random() % 3 + 1; depth > 0; --depth) path += fmt::format("/{}", random() % 3);
+      return path;
+    };
+    const auto instance = command();
+    for (int i = 0; i < 200; ++i) {
+      if (i % 5 == 0) (void)instance->fs().remove_all(ctx, P(any_path()));
+      if (i % 3 == 0) (void)instance->fs().rename(ctx, P(any_path()), P(any_path()));
+      (void)store(*instance, any_path(), std::to_string(random()));
+      if (i % 4 == 0) Mirror::close(instance->mirrors());
+    }
+    EXPECT_TRUE(catches_up(*instance)) << mirror_of(*instance).status().error;
+  };
+  {
+    const std::jthread other(mutate, 1);
+    mutate(2);
+  }
+  EXPECT_EQ(files_in(backup), files_in(root));
+}
+
+TEST_F(Mirroring, RepairsItsLateCopyOfAnOldState) {
+  const auto slow = command();
+  const auto pause = PausePoints::arm("mirror.read");
+  ASSERT_TRUE(store(*slow, "/f", "old"));
+  ASSERT_TRUE(pause->wait_for_arrival());
+  ASSERT_TRUE(store(*command(), "/f", "newer"));
+  ASSERT_EQ(host_read(backup / "f"), "newer");
+  pause->release();
+  ASSERT_TRUE(catches_up(*slow));
+  EXPECT_EQ(host_read(backup / "f"), "newer");
+}
+
+TEST_F(Mirroring, FillsABackupThatWasMissingOrEmptied) {
+  host::remove(backup);
+  const auto instance = server();
+  ASSERT_TRUE(store(*instance, "/a/f", "1"));
+  ASSERT_TRUE(reports(*instance, backup.string()));
+  host::create_directory(backup);
+  ASSERT_TRUE(catches_up(*instance));
+  for (const std::string& name : host_names(backup)) host::remove_all(backup / name);
+  ASSERT_TRUE(store(*instance, "/g", "2"));
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_EQ(files_in(backup), files_in(root));
+  EXPECT_EQ(mirror_of(*instance).status().error, "");
+}
+
+TEST_F(Mirroring, ComparesTheTreesAfterAnOverflow) {
+  const auto instance = command();
+  const auto pause = PausePoints::arm("mirror.read");
+  ASSERT_TRUE(store(*instance, "/first", "1"));
+  ASSERT_TRUE(pause->wait_for_arrival());
+  for (size_t i = 0; i < 2 * ChangeSet::kMaxPaths; ++i)
+    mirror_of(*instance).add_change(P(fmt::format("/d/{}", i)), ChangeScope::path);
+  ASSERT_TRUE(store(*instance, "/last", "2"));
+  EXPECT_LE(mirror_of(*instance).status().pending, ChangeSet::kMaxPaths + 2);
+  pause->release();
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_EQ(files_in(backup), files_in(root));
+}
+
+TEST_F(Mirroring, VerifiesAndRepairsButCopiesNothingTwice) {
+  plant(root, {{"d/a", "1"}, {"d/b", "2"}, {"d/same", "3"}});
+  ASSERT_EQ(repair(), "ok");
+  host::remove(backup / "d/a");
+  plant(backup, {{"d/b", "x"}, {"d/c", "x"}, {"unrelated", "x"}});
+  using enum BackupProblem;
+  EXPECT_EQ(problems(),
+            (std::map<std::string, BackupProblem>{{"/d/a", missing}, {"/d/b", different}, {"/d/c", surplus}}));
+  const auto instance = server();
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_EQ(mirror_of(*instance).status().copied_files, 2U);
+  EXPECT_TRUE(problems().empty());
+}
+
+TEST_F(Mirroring, KeepsUnrelatedDataEvenInASharedDirectory) {
+  const HostFiles unrelated = {{"photos/p", "x"}, {"docs/sub/theirs", "x"}, {"docs/both", "x"}};
+  plant(backup, unrelated);
+  host::create_directory_symlink("photos", backup / "link");
+  plant(root, {{"docs/sub/ours", "1"}, {"docs/both", "2"}, {"link/p", "3"}});
+  EXPECT_EQ(repair(), "already_exists");
+  EXPECT_EQ(host_read(backup / "docs/sub/ours"), "1");
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/docs")));
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/link")));
+  EXPECT_EQ(repair(/*force=*/true), "ok");
+  EXPECT_EQ(files_in(backup), unrelated);
+}
+
+TEST_F(Mirroring, CopiesTheTargetOfASymlinkButNoLink) {
+  plant(root, {{"real/f", "1"}});
+  host::create_directory_symlink("real", root / "link");
+  host::create_directory_symlink(base, root / "outside");
+  const auto instance = command();
+  ASSERT_TRUE(store(*instance, "/link/f", "2"));
+  mirror_of(*instance).add_change(P("/outside"), ChangeScope::subtree);
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_EQ(files_in(backup), (HostFiles{{"real/f", "2"}}));
+}
+
+TEST_F(Mirroring, GivesUpADeletedName) {
+  plant(root, {{"a/f", "1"}, {"b", "2"}});
+  ASSERT_EQ(repair(), "ok");
+  host::remove_all(root / "a");
+  ASSERT_EQ(repair(), "ok");
+  plant(backup, {{"a/theirs", "x"}});
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(files_in(backup), (HostFiles{{"a/theirs", "x"}, {"b", "2"}}));
+}
+
+TEST_F(Mirroring, KeepsTheBackupOfAnEmptyOrReplacedPrimary) {
+  const HostFiles data = {{"a/f", "1"}, {"a/g", "2"}};
+  plant(root, data);
+  ASSERT_EQ(repair(), "ok");
+  host::remove_all(root / "a");
+  EXPECT_TRUE(reports(*server(), "the primary is empty"));
+  host::remove_all(root);
+  host::create_directory(root);
+  ASSERT_TRUE(store(*command(), "/a/f", "an application starts anew"));
+  EXPECT_EQ(repair(), "invalid_operation");
+  EXPECT_EQ(files_in(backup), data);
+
+  plant(root, data);  // a complete restore
+  EXPECT_EQ(repair(), "ok");
+  host::remove_all(root);
+  plant(root, {{"other", "3"}});
+  EXPECT_EQ(repair(/*force=*/true), "ok");
+  EXPECT_EQ(files_in(backup), files_in(root));
+}
+
+TEST_F(Mirroring, EncryptsEachBackupAsConfigured) {
+  config.encryption.root_key_file = base / "key";
+  host_write(base / "key", std::string(64, 'a'));
+  plant(backup, {{"unrelated", "x"}});
+  host::create_directory(base / "plain");
+  config.mounts[0].backups.push_back({.type = "localfs", .local_dir = base / "plain", .encrypted = false, .name = "p"});
+  ASSERT_TRUE(store(*command(), "/f", "secret"));
+  EXPECT_TRUE(host_read(backup / "f").starts_with("OVE1"));
+  EXPECT_EQ(host_read(base / "plain/f"), "secret");
+  EXPECT_TRUE(problems().empty());
+  config.mounts[0].backups[0].encrypted = false;
+  EXPECT_EQ(repair(), "invalid_data");
+}
+
+TEST_F(Mirroring, TakesOverFromUpstream) {
+  config.mounts[0].path = "/local";
+  plant(root, {{"_system/.multiwrite.json", R"({"protocol_version":"V2","status":"stable"})"},
+               {"a/_system/partitions/0/segments/manifest.json", R"({"backend_states":{"b":{"synced_seq":6}}})"},
+               {"a/temp/t", "1"},
+               {"a/f", "new"}});
+  plant(backup, {{"a/f", "old"}, {"a/deleted", "x"}, {"photos/p", "x"}});
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(files_in(backup), (HostFiles{{"a/f", "new"}, {"photos/p", "x"}}));
+  EXPECT_TRUE(host_read(root / "_system/.multiwrite.json").contains("migrating"));
+}
+
+TEST_F(Mirroring, RejectsOverlappingStorage) {
+  host::create_directory_symlink(root, base / "link");
+  MountConfig& mount = config.mounts[0];
+  for (const host::path& dir : {root, base, root / "missing/", base / "link/missing"}) {
+    mount.backups[0].local_dir = dir;
+    EXPECT_EQ(kind(config.validate()), "config") << dir;
+  }
+  mount.backups = {
+      {.type = "s3fs", .s3 = {.bucket = "b", .endpoint = "http://localhost:1/", .prefix = "a"}, .name = "1"},
+      {.type = "s3fs", .s3 = {.bucket = "b", .endpoint = "127.0.0.1:1", .prefix = "ab"}, .name = "2"}};
+  EXPECT_EQ(kind(config.validate()), "ok");
+  mount.backups[1].s3.prefix = "a/b";
+  EXPECT_EQ(kind(config.validate()), "config");
+}
+
+TEST_F(Mirroring, ReadsTheKeysOfOvConf) {
+  const auto parsed = parse_config(R"({"storage": {"workspace": "/srv/ov", "agfs": {"backups": {"items": [
+      {"name": "near", "backend": "local", "encryption": {"enabled": false}},
+      {"name": "far", "backend": "s3", "params": {"bucket": "b", "access_key": "k", "secret_key": "s"}}]}}}})",
+                                   "ov.conf");
+  ASSERT_TRUE(parsed) << parsed.error().message;
+  const std::vector<MountConfig>& backups = parsed->mounts.at(0).backups;
+  EXPECT_EQ(backups.at(0).local_dir, "/srv/ov/_backups/near");
+  EXPECT_FALSE(backups.at(0).encrypted);
+  EXPECT_EQ(backups.at(1).s3.bucket, "b");
+  EXPECT_EQ(backups.at(1).s3.given_secret_access_key, "s");
+}
+
+}  // namespace
+}  // namespace ragfs
