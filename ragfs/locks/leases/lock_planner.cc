@@ -59,36 +59,47 @@ LockOutcome LockPlanner::choose_file(LockRequest& request) const {
 
 LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
   std::vector<LockTarget> locked;            // without files, which are not chosen yet
-  std::vector<std::string> trees;            // to search below
+  std::vector<std::string> trees;            // those that are known to be directories
   std::map<std::string_view, bool> parents;  // whether each exists
   std::vector<std::function<LockOutcome()>> steps;
   for (LockRequest& request : requests) {
     steps.emplace_back([this, &request] { return choose_file(request); });
     if (io_.is_shared(request.path)) locked.push_back({.path = request.path});
     add_mounts_below(request, locked);
+    if (request.tree && io_.is_known_directory(request.path)) trees.push_back(request.path);
     if (!request.tree && request.make_parents && !request.hints.has_parent && io_.is_in_object_store(request.path)) {
       parents.emplace(parent_of_locked(request.path), false);
     }
   }
-  steps.emplace_back([&] { return io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove); });
+  for (const LockTarget& mount : locked) {
+    if (mount.tree) trees.push_back(mount.path);
+  }
+  const size_t threads = threads_for(requests);
+  const auto find_below = [&](const std::vector<std::string>& dirs) {
+    return run_until_conflict(dirs.size(), threads, [&](size_t i) { return io_.find_below(dirs[i], owner); });
+  };
+  // In this order, a waiter does not list a tree that is locked as a whole.
+  steps.emplace_back([&] {
+    const LockOutcome above = io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove);
+    return is_free(above) ? find_below(trees) : above;
+  });
   for (auto& parent : parents) {
     steps.emplace_back([this, &parent] {
       parent.second = io_.is_directory(parent.first);
       return LockOutcome();
     });
   }
-  const size_t threads = threads_for(requests);
   LockOutcome found = run_until_conflict(steps.size(), threads, [&](size_t i) { return steps[i](); });
   if (!is_free(found)) return found;
 
+  std::vector<std::string> other_trees;
   for (LockRequest& request : requests) {
     if (parents[parent_of_locked(request.path)]) request.hints.has_parent = true;
-    if (request.tree && request.hints.is_directory == true) trees.push_back(request.path);
+    if (request.tree && request.hints.is_directory == true && std::ranges::count(trees, request.path) == 0) {
+      other_trees.push_back(request.path);
+    }
   }
-  for (const LockTarget& mount : locked) {
-    if (mount.tree) trees.push_back(mount.path);
-  }
-  return run_until_conflict(trees.size(), threads, [&](size_t i) { return io_.find_below(trees[i], owner); });
+  return find_below(other_trees);
 }
 
 // Another process may have mounted only the inner backend.
