@@ -86,6 +86,7 @@ def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
     with RecordingProxy(minio) as recorder:
         files = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{recorder.port}",
                  "prefix": "files", "access_key_id": KEY, "secret_access_key": SECRET}
+        scenario("call", git, files, "health", {})  # the first mount reads existing files to detect encryption
         store("files/acme/d/[0-9].md", "old")
         assert commit() == (10, 10)
         store("files/acme/d/3.md", "new")
