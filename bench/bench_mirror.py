@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+# The lag of a backup in S3, and its effect on the latency of writes to a local directory.
+"""Usage: bench/run mirror [--quick]
+
+Two processes with default settings each write 20 files a second, and only one has a backup. They take turns of one
+second in shuffled order, so that the copying does not slow the other's writes. A last, longer pass measures the lag:
+the time from the return of a write to the store's reply to its PUT.
+"""
+
+import json
+import os
+import random
+import statistics
+import sys
+import tempfile
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+ROOT = Path(__file__).resolve().parents[1]
+os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
+sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("", "mirror", "multi_writer", "python")]
+
+from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket  # noqa: E402
+from mirrored import Directory, Process  # noqa: E402
+from s3_servers import KEY, SECRET  # noqa: E402
+
+WRITES_PER_SECOND = 20
+FILES_PER_DIRECTORY = 5
+
+
+def write_paced(process: Process, label: str, seconds: int) -> dict[str, tuple[float, float]]:
+    """Creates files of 4 KiB in new directories. Returns the start and end time of each write."""
+    times, start_s = {}, time.monotonic()
+    for number in range(seconds * WRITES_PER_SECOND):
+        name = f"acme/resources/{label}/{number // FILES_PER_DIRECTORY}/{number}.md"
+        if number % FILES_PER_DIRECTORY == 0:
+            process("ensure_parent_dirs", f"/local/{name}")
+        time.sleep(max(0, start_s + (number + 1) / WRITES_PER_SECOND - time.monotonic()))
+        times[name] = process("timed_write", f"/local/{name}", os.urandom(4096))
+    return times
+
+
+def measure_writes(mirrored: Process, plain: Process, rounds: int) -> dict:
+    medians_ms = {mirrored: [], plain: []}
+    for number in range(rounds):
+        for process in random.sample([mirrored, plain], 2):
+            times = write_paced(process, str(number), 1).values()
+            medians_ms[process].append(1000 * statistics.median(end - start for start, end in times))
+            mirrored.wait_until_copied()
+    low, ratio, high = statistics.quantiles(a / b for a, b in zip(*medians_ms.values(), strict=True))
+    return {"write_with_backup_ms": round(statistics.median(medians_ms[mirrored]), 3),
+            "write_without_backup_ms": round(statistics.median(medians_ms[plain]), 3),
+            "write_ratio_p50": round(ratio, 3), "spread": {"write_ratio_p50": [round(low, 3), round(high, 3)]}}
+
+
+def measure_lag(mirrored: Process, proxy, seconds: int) -> dict:
+    first = len(proxy.requests)
+    times = write_paced(mirrored, "lag", seconds)
+    mirrored.wait_until_copied()
+    replies_s = {request.text: request.reply_s for request in reversed(proxy.requests)}
+    lags_s = [replies_s[f"PUT backup/{name}"] - end_s for name, (_, end_s) in times.items()]
+    percentiles = statistics.quantiles(lags_s, n=100, method="inclusive")
+    return {"lag_p50_seconds": round(percentiles[49], 3), "lag_p99_seconds": round(percentiles[98], 3),
+            "lag_max_seconds": round(max(lags_s), 3), "writes": len(times),
+            "requests_per_write": round((len(proxy.requests) - first) / len(times), 2)}
+
+
+def main() -> None:
+    if sys.argv[1:] not in ([], ["--quick"]):
+        sys.exit(__doc__)
+    rounds, seconds = (12, 20) if sys.argv[1:] else (60, 120)
+    with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
+        tempfile.tempdir = os.environ["XDG_STATE_HOME"] = folder
+        with DelayedBucket(Path(folder, "s3")) as bucket, Process() as mirrored, Process() as plain:
+            proxy = bucket.proxy()
+            backup = SimpleNamespace(name="b", plugin="s3fs", encrypted=False, parameters={
+                "bucket": BUCKET, "prefix": "backup", "region": "us-east-1", "endpoint": proxy.endpoint,
+                "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True})
+            mirrored.mount(Directory(), backup)
+            plain.mount(Directory())
+            mirrored.wait_until_copied()
+            print(f"measuring writes for {2 * rounds} s, and the lag for {seconds} s", file=sys.stderr)
+            result = {**measure_writes(mirrored, plain, rounds), **measure_lag(mirrored, proxy, seconds)}
+    for key, value in result.items():
+        print(f"{key:26}{value}")
+    print(json.dumps({"writes_per_second": WRITES_PER_SECOND, "latency_ms": LATENCY_MS, **result}))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,47 @@
+"""Fixtures for the tests of backups."""
+
+import contextlib
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from hosts import Link
+from mirrored import Directory, Prefix, Process, make_public
+from s3_servers import minio_process
+from support import reserved_port
+from workers import OURS
+
+
+@pytest.fixture(scope="module")
+def minio():
+    """The tests can share a server, because each has its own link and prefixes."""
+    with tempfile.TemporaryDirectory() as home, reserved_port() as port, minio_process(Path(home), port):
+        make_public(f"http://127.0.0.1:{port}")
+        yield f"http://127.0.0.1:{port}"
+
+
+@pytest.fixture
+def link(minio):
+    with Link(int(minio.rpartition(":")[2])) as opened:
+        yield opened
+
+
+@pytest.fixture
+def pair(request, minio, link):
+    """A primary and a backup. The parameter is a text such as "encrypted_local-s3"."""
+    return [Prefix(minio, link, "encrypted" in side) if side.endswith("s3") else Directory("encrypted" in side)
+            for side in request.param.split("-")]
+
+
+@pytest.fixture
+def start():
+    """A function that starts a Process and mounts a primary with its backups."""
+    with contextlib.ExitStack() as processes:
+
+        def start_process(primary, *backups, module=OURS, host=None, **parameters) -> Process:
+            process = processes.enter_context(Process(primary.encrypted, module, host))
+            process.mount(primary, *backups, **parameters)
+            return process
+
+        yield start_process

@@ -1,0 +1,130 @@
+"""After random mutations under each fault, a backup has the same files as its primary."""
+
+import pytest
+
+from hosts import Host
+from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
+from support import stress_seed, wait_until
+
+PAIRS = ("local-s3", "s3-local", "encrypted_local-encrypted_s3", "encrypted_s3-encrypted_local")
+MUTATIONS = 30
+PERIODIC = {"backup_compare_ms": 1000}
+
+
+def on_pairs(*names: str, integration: str = ""):
+    marked = [pytest.param(name, marks=pytest.mark.integration if name == integration else pytest.mark.full)
+              for name in names]
+    return pytest.mark.parametrize("pair", marked, indirect=True)
+
+
+@pytest.fixture
+def seed():
+    return stress_seed(1)
+
+
+def filled(process, seed: int):
+    process("store", "/local/_system/kept.md", b"old")
+    process("mutate", seed, MUTATIONS)
+    process.wait_until_copied()
+    return process
+
+
+def kill_while_writing(process, pair, seed: int) -> None:
+    process.send("mutate", seed, 10**9)
+    requests = next(side.link.requests for side in pair if side.plugin == "s3fs")
+    enough = requests["PUT"] + 10 + seed % 20
+    assert wait_until(lambda: requests["PUT"] >= enough)
+    process.kill()
+
+
+@on_pairs(*PAIRS, "encrypted_local-s3", "encrypted_s3-local")
+def test_normal_exit_loses_nothing(pair, start, seed):
+    process = filled(start(*pair), seed)
+    process("mutate", seed + 1, MUTATIONS)
+    process("store", "/local/acme/large", bytes(range(256)) * 40_000)
+    process.stop()
+    assert_converges(*pair)
+
+
+@on_pairs(*PAIRS, integration="encrypted_local-encrypted_s3")
+def test_kill(pair, start, seed):
+    kill_while_writing(filled(start(*pair), seed), pair, seed + 1)
+    start(*pair).wait_until_copied()
+    assert_converges(*pair)
+
+
+@on_pairs(*PAIRS, integration="local-s3")
+def test_outage_of_the_backup(pair, start, seed):
+    process = filled(start(*pair), seed)
+    with pair[1].outage():
+        process("store", "/local/_system/kept.md", b"new")
+        process("mutate", seed + 1, MUTATIONS)
+        assert wait_until(lambda: process.metric("failing") == 1, TIMEOUT_S)
+        assert process.metric("lag_seconds") > 0 and process("health")["status"] == "degraded"
+    process.wait_until_copied()
+    assert_converges(*pair)
+    assert process.metric("failing") == 0
+
+
+@on_pairs(*PAIRS)
+def test_loss_of_the_writing_host(pair, start, seed):
+    with Host() as lost, Host() as surviving:
+        writer = filled(start(*pair, host=lost), seed)
+        start(*pair, host=surviving, **PERIODIC).wait_until_copied()
+        kill_while_writing(writer, pair, seed + 1)
+        assert_converges(*pair)
+
+
+@on_pairs(*PAIRS)
+def test_several_writing_processes_and_hosts(pair, start, seed):
+    with Host() as other:
+        writers = [start(*pair), start(*pair), start(*pair, host=other)]
+        for number, writer in enumerate(writers):
+            writer.send("mutate", seed + number, MUTATIONS // 3, 1.0)
+        for writer in writers:
+            writer.receive()
+        for writer in writers:
+            writer.wait_until_copied()
+        assert_converges(*pair)
+
+
+@on_pairs(*PAIRS)
+def test_backups_are_added_removed_and_emptied(pair, start, seed):
+    (primary, first), second = pair, Directory()
+    filled(start(primary, first), seed).stop()
+    before = files_of(first)
+    process = filled(start(primary, second), seed + 1)
+    process("store", "/local/_system/kept.md", b"new")
+    process.stop()
+    assert_converges(primary, second)
+    assert files_of(first) == before
+    start(primary, first, **PERIODIC).wait_until_copied()
+    assert_converges(primary, first)
+    first.clear()
+    assert_converges(primary, first)
+    assert not first.encrypted or wait_until(lambda: first.stored().get("backend_meta.json"))
+
+
+@on_pairs("local-s3")
+def test_hung_backup_blocks_no_mount_write_or_other_backup(pair, start, seed):
+    (primary, hung), working = pair, Directory()
+    hung.link.delay_s = 10 * TIMEOUT_S
+    process = start(primary, hung, working)
+    process("mutate", seed, MUTATIONS)
+    assert_converges(primary, working)
+    assert not hung.stored()
+    process.stop()
+
+
+@on_pairs(*PAIRS, "encrypted_local-s3", "encrypted_s3-local")
+def test_restart_transfers_no_unchanged_file(pair, link, start):
+    files = 40
+    process = start(*pair)
+    for number in range(files):
+        process("store", f"/local/acme/{number}/f", b"%02d" % number)
+    process.wait_until_copied()
+    process.stop()
+    link.requests.clear()
+    process = start(*pair)
+    process.wait_until_copied()
+    assert process.metric("copied_files_total") == 0 and link.requests.total() < files, link.requests

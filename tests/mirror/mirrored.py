@@ -1,0 +1,201 @@
+"""Processes that mirror a tree, and storage that a test reads and changes without RAGFS."""
+
+import contextlib
+import json
+import os
+import pickle
+import re
+import select
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+import uuid
+from pathlib import Path
+from xml.etree import ElementTree
+
+from hosts import Link
+from s3_servers import KEY, SECRET
+from support import wait_until
+from workers import OURS, worker_env
+
+ROOT_KEY = bytes(range(32))
+TIMEOUT_S = 90  # shorter than the default interval of the comparisons, which would hide a lost change
+INTERNAL = re.compile(r"\.ovlock|\.ragfs-|^ragfs-mirror\.id$|^backend_meta\.json$")
+EXCLUDED = re.compile(r"^[^/]+/temp/|_system/(partitions/|\.multiwrite)")
+
+
+class Process:
+    """A process with the Python module. Calling it calls a function of mirror_process.py, or a method of the client."""
+
+    def __init__(self, encrypted: bool = False, module: Path = OURS, host=None):
+        command = [sys.executable, Path(__file__).with_name("mirror_process.py")]
+        options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE,
+                   "env": {**os.environ, **worker_env(module), **(host.variables if host else {})}}
+        self.child = host.call(subprocess.Popen, command, **options) if host else subprocess.Popen(command, **options)
+        encryption = {"encryption": {"root_key": ROOT_KEY, "provider_type": 1}} if encrypted else {}
+        pickle.dump({"service_name": "test", **encryption}, self.child.stdin)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_error):
+        with self.child:
+            self.child.kill()
+
+    def __call__(self, name: str, *arguments):
+        self.send(name, *arguments)
+        return self.receive()
+
+    def send(self, name: str, *arguments) -> None:
+        pickle.dump((name, arguments), self.child.stdin)
+        self.child.stdin.flush()
+
+    def receive(self):
+        assert select.select([self.child.stdout], [], [], TIMEOUT_S)[0], "the call hangs"
+        result, error = pickle.load(self.child.stdout)
+        if error:
+            raise RuntimeError(error)
+        return result
+
+    def mount(self, primary, *backups, **parameters) -> None:
+        items = [{"name": backup.name, "backend": backup.plugin, "params": backup.parameters,
+                  "encryption": {"enabled": backup.encrypted}} for backup in backups]
+        if items:
+            parameters.update(server_encryption_enabled=primary.encrypted, primary_encryption_enabled=primary.encrypted,
+                              backups={"service_name": "test", "items": items})
+        self("mount", primary.plugin, "/local", {**primary.parameters, **parameters})
+
+    def metric(self, name: str) -> float:
+        return max(series["value"] for series in self("metrics") if series["name"] == f"ragfs_multiwrite_{name}")
+
+    def wait_until_copied(self) -> None:
+        assert wait_until(lambda: self.metric("last_comparison_timestamp_seconds") > 0
+                          and self.metric("pending_events") == 0, TIMEOUT_S), self("health")
+
+    def stop(self) -> None:
+        self("close")
+        self.child.stdin.close()
+        assert self.child.wait(TIMEOUT_S) == 0
+
+    def kill(self) -> None:
+        self.child.kill()
+        self.child.wait()
+
+
+def id_first(entries) -> list:
+    """A lost disk loses its ID together with its files. Files that vanish while the ID exists count as deleted."""
+    return sorted(entries, key=lambda entry: not str(entry).endswith("ragfs-mirror.id"))
+
+
+class Directory:
+    plugin = "localfs"
+
+    def __init__(self, encrypted: bool = False):
+        self.name, self.encrypted, self.path = uuid.uuid4().hex, encrypted, Path(tempfile.mkdtemp())
+        self.parameters = {"local_dir": str(self.path)}
+
+    def stored(self) -> dict[str, bytes]:
+        return {str(path.relative_to(self.path)): path.read_bytes() for path in self.path.rglob("*") if path.is_file()}
+
+    def put(self, name: str, data: bytes) -> None:
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.path / name).write_bytes(data)
+
+    def clear(self) -> None:
+        trash = Path(tempfile.mkdtemp())
+        for entry in id_first(self.path.iterdir()):
+            with contextlib.suppress(FileNotFoundError):
+                entry.rename(trash / entry.name)
+
+    @contextlib.contextmanager
+    def outage(self):
+        """The directory disappears, also for a process that has it open, and returns as a copy."""
+        saved = shutil.copytree(self.path, f"{self.path}.saved")
+        shutil.rmtree(self.path)
+        self.path.touch()
+        yield
+        self.path.unlink()
+        os.rename(saved, self.path)
+
+
+class Prefix:
+    """A new prefix of a public bucket. RAGFS reaches it through `link`."""
+
+    plugin = "s3fs"
+
+    def __init__(self, endpoint: str, link: Link, encrypted: bool = False):
+        self.name, self.encrypted, self.link, self._bucket = uuid.uuid4().hex, encrypted, link, f"{endpoint}/tree"
+        self.parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{link.port}",
+                           "prefix": self.name, "access_key_id": KEY, "secret_access_key": SECRET,
+                           "use_path_style": True, "normalize_encoding_chars": "", "directory_marker_mode": "empty"}
+
+    def _request(self, method: str, name: str, data: bytes | None = None) -> bytes:
+        url = f"{self._bucket}/{self.name}/{urllib.parse.quote(name)}"
+        with urllib.request.urlopen(urllib.request.Request(url, data, method=method), timeout=TIMEOUT_S) as reply:
+            return reply.read()
+
+    def _names(self) -> list[str]:
+        with urllib.request.urlopen(f"{self._bucket}?list-type=2&prefix={self.name}/", timeout=TIMEOUT_S) as reply:
+            page = ElementTree.parse(reply)
+        assert page.findtext("{*}IsTruncated") == "false"
+        return [key.text.partition("/")[2] for key in page.iterfind("{*}Contents/{*}Key")]
+
+    def stored(self) -> dict[str, bytes]:
+        return {name: self._request("GET", name) for name in self._names() if name and not name.endswith("/")}
+
+    def put(self, name: str, data: bytes) -> None:
+        self._request("PUT", name, data)
+
+    def clear(self) -> None:
+        for name in id_first(self._names()):
+            self._request("DELETE", name)
+
+    @contextlib.contextmanager
+    def outage(self):
+        self.link.cut()
+        yield
+        self.link.heal()
+
+
+def make_public(endpoint: str) -> None:
+    policy = {"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::tree*"]}]}
+    subprocess.run(["curl", "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", f"{KEY}:{SECRET}",
+                    "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", "--data-binary", json.dumps(policy),
+                    f"{endpoint}/tree?policy="], check=True)
+
+
+def files_of(storage) -> dict[str, bytes]:
+    """The plaintext of the users' files. Decrypts a copy, because mounting the storage itself could repair it."""
+    files = {name: data for name, data in storage.stored().items() if not INTERNAL.search(name)}
+    if not storage.encrypted:
+        return files
+    copy = Directory()
+    with Process(encrypted=True) as reader:
+        for name, data in files.items():
+            copy.put(name, data)
+        reader.mount(copy, durability="none")
+        plain = {name: reader("read", f"/local/{name}", 0, -1, False, {"account_id": name.split("/")[0]})
+                 for name in files}
+    assert not [name for name in files if files[name] == plain[name]], "stored without encryption"
+    return plain
+
+
+def assert_converges(primary, backup, unrelated: dict | None = None, meanwhile=lambda: None) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    expected, found = {}, {}
+    while time.monotonic() < deadline:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError, urllib.error.HTTPError):
+            expected = expected or {name: data for name, data in files_of(primary).items() if not EXCLUDED.search(name)}
+            found = files_of(backup)  # fails if the mirror removes a file meanwhile
+            if expected and found == {**expected, **(unrelated or {})}:
+                return
+        meanwhile()
+        time.sleep(1)
+    different = sorted({name for name, _ in found.items() ^ {**expected, **(unrelated or {})}.items()})
+    raise AssertionError(f"{different} differ; the primary has {sorted(expected)}")

@@ -1,0 +1,76 @@
+"""A mirror destroys nothing that it does not own, and a lost primary does not empty it."""
+
+import pytest
+
+from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
+from support import wait_until
+
+pytestmark = pytest.mark.full
+both_directions = pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
+
+
+@both_directions
+def test_unrelated_data_stays(pair, start):
+    primary, backup = pair
+    unrelated = {"photos/cat.jpg": b"cat", "notes.txt": b"notes"}
+    for name, data in unrelated.items():
+        backup.put(name, data)
+    process = start(*pair)
+    process("mutate", 1, 30)
+    process.wait_until_copied()
+    process("rm", "/local/acme", True)
+    process.stop()
+    assert_converges(*pair, unrelated)
+
+    process = start(*pair)
+    process("store", "/local/photos/dog.jpg", b"dog")  # an account with the name of the unrelated directory
+    assert wait_until(lambda: process.metric("failing") == 1 or process.metric("pending_events") == 0)
+    process("rm", "/local/photos", True)
+    process.wait_until_copied()
+    assert_converges(primary, backup, unrelated)
+
+
+@both_directions
+@pytest.mark.parametrize("loss", ["emptied_while_running", "emptied_while_stopped", "unreadable"])
+def test_lost_primary_leaves_the_backup(pair, start, loss):
+    primary, backup = pair
+    process = start(*pair, backup_compare_ms=1000)
+    process("mutate", 1, 30)
+    process.wait_until_copied()
+    before = files_of(backup)
+    if loss == "unreadable":
+        with primary.outage():
+            assert wait_until(lambda: process.metric("failing") == 1, TIMEOUT_S)
+    else:
+        if loss == "emptied_while_stopped":
+            process.stop()
+        primary.clear()
+        if loss == "emptied_while_stopped":
+            process = start(*pair)
+        process("store", "/local/default/resources/new.md", b"new")  # as OpenViking does in an empty workspace
+        assert wait_until(lambda: process.metric("failing") == 1, TIMEOUT_S)
+    process.stop()
+    assert before and before.items() <= files_of(backup).items()
+
+
+def test_backup_of_another_primary_is_refused(start):
+    backup = Directory()
+    owner = start(Directory(), backup)
+    owner("store", "/local/acme/f", b"first")
+    owner.wait_until_copied()
+    other = start(Directory(), backup)
+    other("store", "/local/acme/f", b"other")
+    assert wait_until(lambda: other.metric("failing") == 1)
+    assert files_of(backup) == {"acme/f": b"first"}
+
+
+@pytest.mark.parametrize("pair", ["local-local", "s3-s3"], indirect=True)
+def test_overlap_is_a_configuration_error(pair, start):
+    outer, inner = pair
+    key = "prefix" if outer.plugin == "s3fs" else "local_dir"
+    outer.put("inside/f", b"")
+    for suffix in ("", "/inside"):
+        inner.parameters[key] = outer.parameters[key] + suffix
+        for sides in ((outer, inner), (inner, outer)):
+            with pytest.raises(RuntimeError, match="AGFSConfigError.*overlap"):
+                start(*sides)
