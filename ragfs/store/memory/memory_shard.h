@@ -23,6 +23,11 @@
 
 namespace ragfs {
 
+// The blocks of large files have their own eviction queues. In shared ones, each block that a stream adds to the main
+// queue would displace hundreds of small files.
+enum class EvictionPool : uint8_t { general, blocks };
+EvictionPool pool_of(std::string_view key, size_t entry_bytes) noexcept;
+
 class alignas(64) MemoryShard {
  public:
   explicit MemoryShard(EntryTable table) : table_(std::move(table)), reported_bytes_(table_.memory_bytes()) {}
@@ -64,8 +69,8 @@ class alignas(64) MemoryShard {
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
   // Moves the entries that S3Fifo::evict() selects from the index to `out`, until they total `want_bytes` or fill
   // `out`, and returns their number. It stops early if S3Fifo's bounded scan finds no entry to evict.
-  size_t evict(uint64_t now_ms, uint64_t want_bytes, S3Fifo::Effort effort, const EvictionScope& scope,
-               std::span<Entry*> out) RAGFS_EXCLUDES(lock_);
+  size_t evict(EvictionPool pool, uint64_t now_ms, uint64_t want_bytes, S3Fifo::Effort effort,
+               const EvictionScope& scope, std::span<Entry*> out) RAGFS_EXCLUDES(lock_);
   // Iterates over the index: stores the next batch of entries in `out` and advances the cursor `bucket`, which is a
   // hash bucket number and starts at 0. A batch may be empty. Returns false when no entries are left.
   // `out` must be empty, because every entry in it receives a reference.
@@ -80,9 +85,12 @@ class alignas(64) MemoryShard {
  private:
   Entry* find_locked(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
 
+  S3Fifo& fifo_of(const Entry* entry) RAGFS_REQUIRES(lock_);
+
   EntryTable table_;  // modified under lock_, read without it
   SpinLock lock_;
   S3Fifo fifo_ RAGFS_GUARDED_BY(lock_);
+  S3Fifo block_fifo_ RAGFS_GUARDED_BY(lock_);
   size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);  // the total size as of the last Linked::index_bytes
 };
 

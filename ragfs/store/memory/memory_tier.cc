@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <bit>
+#include <cstdlib>
 #include <cstring>
 #include <thread>
 
@@ -17,6 +18,7 @@ constexpr uint64_t kMinShardPages = 512;  // in smaller shards, eviction would b
 constexpr uint64_t kMinShardObjects = 64;
 constexpr uint64_t kMinEntryBytes = 96;    // assumed entry size, to estimate the maximum size of a hash table
 constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
+constexpr uint64_t kBlockShare = 8;        // blocks are evicted first while they exceed 1/8 of the capacity
 constexpr size_t kMaxVictims = 8;          // per acquisition of a shard's lock
 constexpr size_t kMaxShardsTried = 8;      // in the search for a surplus, or for the objects of one owner
 constexpr size_t kMaxScans = 64;           // of one shard
@@ -266,9 +268,9 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
     entry->drop_ref();
     return fail(ErrorCode::full, "out of memory for the index");
   }
-  shares_.add(key, static_cast<int64_t>(bytes));
+  count_bytes(key, static_cast<int64_t>(bytes));
   if (linked.replaced != nullptr) {
-    shares_.add(key, -static_cast<int64_t>(linked.replaced->bytes()));
+    count_bytes(key, -static_cast<int64_t>(linked.replaced->bytes()));
     heap_->detach(linked.replaced);  // drops the index's reference
     counters_.add(kUpdates);
   } else {
@@ -278,9 +280,14 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
   return {};
 }
 
+void MemoryTier::count_bytes(std::string_view key, int64_t bytes) noexcept {
+  shares_.add(key, bytes);
+  if (pool_of(key, static_cast<size_t>(std::abs(bytes))) == EvictionPool::blocks) block_bytes_ += bytes;
+}
+
 void MemoryTier::release_unlinked(Entry* entry) noexcept {
   objects_.fetch_sub(1, std::memory_order_relaxed);
-  shares_.add(entry->key(), -static_cast<int64_t>(entry->bytes()));
+  count_bytes(entry->key(), -static_cast<int64_t>(entry->bytes()));
   heap_->detach(entry);
 }
 
@@ -434,11 +441,12 @@ void MemoryTier::clear() {
 
 // --- eviction and defragmentation ---
 
-size_t MemoryTier::take_victims(const EvictionScope& scope, uint64_t want_bytes, std::span<Entry*> victims) {
+size_t MemoryTier::take_victims(EvictionPool pool, const EvictionScope& scope, uint64_t want_bytes,
+                                std::span<Entry*> victims) {
   const uint64_t now = now_ms();
   const auto next_shard = [&] { return next_victim_.fetch_add(1, std::memory_order_relaxed); };
   const auto evict = [&](uint64_t shard, S3Fifo::Effort effort) {
-    return shards_[shard & (shards_.size() - 1)]->evict(now, want_bytes, effort, scope, victims);
+    return shards_[shard & (shards_.size() - 1)]->evict(pool, now, want_bytes, effort, scope, victims);
   };
   // The shards receive new objects unevenly. Shrinking a main queue can evict a used entry, so first look for a
   // surplus.
@@ -462,13 +470,23 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   // Taken before the victims are unlinked, so that the sink can discard a victim whose key is put or erased meanwhile.
   const uint64_t ticket = config_.sink == nullptr ? 0 : config_.sink->before_eviction();
   std::array<Entry*, kMaxVictims> victims;
+  const auto take = [&](const EvictionScope& scope) {
+    const auto from = [&](EvictionPool pool) { return take_victims(pool, scope, want_bytes, victims); };
+    if (block_bytes_ > static_cast<int64_t>(config_.capacity_bytes / kBlockShare)) {
+      const size_t taken = from(EvictionPool::blocks);
+      // If readers have pinned all blocks, a further block is rejected.
+      return taken != 0 || pool_of(key, want_bytes) == EvictionPool::blocks ? taken : from(EvictionPool::general);
+    }
+    const size_t taken = from(EvictionPool::general);
+    return taken != 0 || block_bytes_ == 0 ? taken : from(EvictionPool::blocks);
+  };
   size_t count = 0;
   if (shares_.exceeds_share(key)) {
-    count = take_victims({shares_, key}, want_bytes, victims);
+    count = take({shares_, key});
     counters_.add(kShareEvictions, count);
   }
   // Also the fallback if the bounded search found none of the owner's objects.
-  if (count == 0) count = take_victims({shares_, {}}, want_bytes, victims);
+  if (count == 0) count = take({shares_, {}});
   size_t bytes = 0;
   for (Entry* victim : std::span(victims).first(count)) {
     bytes += victim->bytes();

@@ -178,7 +178,9 @@ class MemoryTier {
   // Fails a put with too_large or full: erases the key's old value, counts the rejection and returns the error.
   Result<void> reject(const Item& item, ErrorCode code);
   // Removes up to about `want_bytes` of entries from the next shard that yields any. Returns their number.
-  size_t take_victims(const EvictionScope& scope, uint64_t want_bytes, std::span<Entry*> victims);
+  size_t take_victims(EvictionPool pool, const EvictionScope& scope, uint64_t want_bytes, std::span<Entry*> victims);
+  // Adds an entry to the totals of its owner and its pool, or subtracts it if `bytes` is negative.
+  void count_bytes(std::string_view key, int64_t bytes) noexcept;
   // Evicts up to about `want_bytes` to make space for `key`. Returns the bytes freed, or 0 if nothing can be evicted.
   size_t evict_some(uint64_t want_bytes, std::string_view key);
   void enforce_object_limit(std::string_view key);
@@ -196,6 +198,7 @@ class MemoryTier {
   StripedCounters<kCounterCount> counters_;
   OwnerShare shares_;
   alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
+  std::atomic<int64_t> block_bytes_{0};          // of EvictionPool::blocks
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};
   std::atomic<bool> draining_{false};             // a thread is in drain_one_slab(); unrelated to draining a disk
