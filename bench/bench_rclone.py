@@ -13,6 +13,7 @@ import signal
 import statistics
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -26,6 +27,8 @@ from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
 
 FILES = {**{f"f{number:02}.md": random.randbytes(4096) for number in range(20)}, "large.bin": random.randbytes(8 << 20)}
 CLIENTS = 16
+HUGE_BYTES = 256 << 20
+RANGE_BYTES, RANGES = 4096, 300
 # Each row has a directory, which is numbered for a cold row, and a file. Without a file, it lists the directory.
 ROWS = {"cold_list": ("listed", ""), "cold_read_after_list": ("listed", "f07.md"), "cold_read": ("unlisted", "f07.md"),
         "cold_read_8_mib": ("listed", "large.bin"),
@@ -35,14 +38,16 @@ ROWS = {"cold_list": ("listed", ""), "cold_read_after_list": ("listed", "f07.md"
 class FileServer:
     """A running ragfs or rclone with its own proxy, which `stack` stops."""
 
-    def __init__(self, stack: contextlib.ExitStack, bucket: DelayedBucket, home: Path, is_ragfs: bool):
+    def __init__(self, stack: contextlib.ExitStack, bucket: DelayedBucket, home: Path, is_ragfs: bool,
+                 prefix: str = "served", has_disk: bool = False):
         proxy, port = bucket.proxy(), stack.enter_context(reserved_port())
         self.requests, self.url, self._is_ragfs = proxy.requests, f"http://127.0.0.1:{port}", is_ragfs
         if is_ragfs:
-            command = [f"AWS_ENDPOINT_URL={proxy.endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/served",
+            command = [f"AWS_ENDPOINT_URL={proxy.endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/{prefix}",
+                       *(["--cache-dir", home / "cache"] if has_disk else []),
                        "serve", "--address", f"127.0.0.1:{port}"]
         else:
-            command = rclone_command(proxy, "served", f"127.0.0.1:{port}")
+            command = rclone_command(proxy, prefix, f"127.0.0.1:{port}")
         home.mkdir()
         variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
         stack.enter_context(ServerProcess(["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
@@ -60,6 +65,17 @@ class FileServer:
         assert response.status == 200, (directory, file, response.status, body[:500])
         assert body == FILES[file] if file else all(name.encode() in body for name in FILES), (directory, file)
 
+    def fetch_huge(self, directory: str, content: bytes, offset: int | None = None) -> None:
+        """Reads the whole file, or one range. A small buffer keeps the client's own time short."""
+        position, end = (0, len(content)) if offset is None else (offset, offset + RANGE_BYTES)
+        self._connection.request("GET", self.target(directory, "huge.bin"),
+                                 headers={} if offset is None else {"Range": f"bytes={offset}-{end - 1}"})
+        response, buffer = self._connection.getresponse(), memoryview(bytearray(min(end - position, 1 << 20)))
+        while count := response.readinto(buffer):
+            assert content.startswith(buffer[:count], position), (directory, response.status, position)
+            position += count
+        assert position == end, (directory, position)
+
     def reads_per_second(self, seconds: int) -> float:
         report = run(["wrk", "-t1", f"-c{CLIENTS}", f"-d{seconds}", self.url + self.target(*ROWS["warm_read"])])
         assert "Non-2xx" not in report and "Socket errors" not in report, report
@@ -68,7 +84,36 @@ class FileServer:
 
 def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seconds: float) -> dict:
     (directory, file), warm = ROWS[row], row.startswith("warm")
-    samples = paired.measure(lambda name, number: servers[name].fetch(f"{directory}{'' if warm else number}", file),
+    return compare(lambda server, number: server.fetch(f"{directory}{'' if warm else number}", file), servers, warm,
+                   cold_rounds, seconds)
+
+
+def measure_huge_file(bucket: DelayedBucket, work: Path, cold_rounds: int, seconds: float) -> dict[str, dict]:
+    """The file does not fit in the default memory, so RAGFS gets a cache disk, as rclone has."""
+    content = os.urandom(HUGE_BYTES)
+    (work / "huge").mkdir()
+    (work / "huge" / "huge.bin").write_bytes(content)
+    bucket.upload(work / "huge", "huge")
+    for number in range(cold_rounds):
+        bucket.clone("huge", f"large/huge{number}")  # two RAGFS servers on one prefix would need the same proxy
+    time.sleep(2)  # RAGFS would read a younger file again after a minute
+
+    def read_ranges(server: FileServer, number: int) -> None:
+        for offset in random.Random(number).sample(range(0, HUGE_BYTES, RANGE_BYTES), RANGES):
+            server.fetch_huge("huge0", content, offset)
+
+    with contextlib.ExitStack() as stack:
+        servers = {name: FileServer(stack, bucket, work / f"huge-{name}", name == "ragfs", "large", has_disk=True)
+                   for name in ("ragfs", "rclone", "control")}
+        calls = {"cold_read_256_mib": lambda server, number: server.fetch_huge(f"huge{number}", content),
+                 "warm_read_256_mib": lambda server, _number: server.fetch_huge("huge0", content),
+                 f"warm_{RANGES}_ranges": read_ranges}
+        return {row: compare(call, servers, row.startswith("warm"), cold_rounds, seconds)
+                for row, call in calls.items()}
+
+
+def compare(call, servers: dict[str, FileServer], warm: bool, cold_rounds: int, seconds: float) -> dict:
+    samples = paired.measure(lambda name, number: call(servers[name], number),
                              {name: server.requests for name, server in servers.items()}, warm=warm,
                              rounds=range(5, 2000) if warm else range(cold_rounds, cold_rounds), seconds=seconds,
                              control=("rclone", "control"))
@@ -82,8 +127,8 @@ def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seco
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/run rclone", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="finish within a minute, using fewer rounds")
-    cold_rounds, seconds, load_seconds = (9, 3, 1) if parser.parse_args().quick else (31, 15, 5)
+    parser.add_argument("--quick", action="store_true", help="finish within two minutes, using fewer rounds")
+    cold_rounds, huge_rounds, seconds, load_seconds = (9, 3, 3, 1) if parser.parse_args().quick else (31, 5, 15, 5)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -99,13 +144,17 @@ def main() -> None:
         rows = {row: measure_row(row, servers, cold_rounds, seconds) for row in ROWS}
         passes = [{name: servers[name].reads_per_second(load_seconds) for name in random.sample(["ragfs", "rclone"], 2)}
                   for _ in range(3)]
+        rows |= measure_huge_file(bucket, work, huge_rounds, seconds)
+    large = {f"large_{state}_speedup": min(row["speedup"] for name, row in rows.items()
+                                           if name.startswith(state) and name.endswith(("mib", "ranges")))
+             for state in ("warm", "cold")}
     rates = {name: round(statistics.median(rates[name] for rates in passes)) for name in ("rclone", "ragfs")}
     paired.print_table(f"One client, S3 with {LATENCY_MS} ms; speedup = rclone / ragfs, control = rclone / rclone",
                        {name: {**row, "spread": row["spread"]["speedup"]} for name, row in rows.items()})
     print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
     print(json.dumps({"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1],
                       "cold_speedup": rows["cold_read"]["speedup"], "warm_speedup": rows["warm_read"]["speedup"],
-                      "warm_reads_per_second": rates, "s3_latency_ms": LATENCY_MS, "rows": rows}))
+                      **large, "warm_reads_per_second": rates, "s3_latency_ms": LATENCY_MS, "rows": rows}))
 
 
 if __name__ == "__main__":
