@@ -89,12 +89,10 @@ struct Context {
   bool names_only = false;
   // The caller has no use for a larger listing, so read_dir() may stop early and fail with too_large.
   uint32_t max_listing_entries = std::numeric_limits<uint32_t>::max();
-  // Likewise for a read of a whole file. Only S3 stops early; the other backends return the file.
-  uint64_t max_file_bytes = std::numeric_limits<uint64_t>::max();
   // Reading the file `messages` of a queue fails with too_large if the result would be larger.
   uint64_t max_queue_listing_bytes = std::numeric_limits<uint64_t>::max();
 
-  // Set by the HTTP server for localfs: a write or removal fails with stale_handle unless the file still has this
+  // Set by the HTTP server and by FUSE: a write or removal fails with stale_handle unless the file still has this
   // FileMeta::version. Not owned. Other callers leave it empty.
   std::string_view expected_version = {};
 

@@ -49,7 +49,7 @@ struct FileInfo {
   FileKind kind = FileKind::file;
   // True if the file has hard links or stat() followed a symlink: a mutation of another path may change it.
   bool aliased = false;
-  // hash64() of FileMeta::version, in listings of backends with `listings_include_versions`; 0 if unknown.
+  // hash64() of a file's FileMeta::version; 0 if unknown.
   uint64_t version_hash = 0;
   bool is_dir() const { return kind == FileKind::directory; }
   // Ignores version_hash, which users do not see.
@@ -77,6 +77,8 @@ struct ReadRange {
   std::string_view expected_version = {};  // FileMeta::version; empty accepts any. Not owned.
   // The caller ignores FileContent::meta, so a backend need not ensure that it matches the data.
   bool data_only = false;
+  // The caller also reads FileContent::more, so cached blocks need not be copied into one buffer.
+  bool may_split = false;
   bool is_whole() const { return offset == 0 && size == 0; }
 };
 
@@ -84,6 +86,15 @@ struct ReadRange {
 struct FileContent {
   Bytes data;
   FileMeta meta;
+  std::vector<Bytes> more = {};  // the bytes that follow `data`; empty without ReadRange::may_split
+  bool range_ignored = false;    // set by a backend whose storage has sent the whole file instead of the range
+
+  // Of `data` and `more` together.
+  uint64_t size_bytes() const {
+    uint64_t bytes = data.size();
+    for (const Bytes& piece : more) bytes += piece.size();
+    return bytes;
+  }
 };
 
 enum class WriteFlag : uint8_t {
@@ -250,7 +261,7 @@ struct GrepFilter {
 };
 
 struct GrepDecoder;
-class IgnoreRules;
+struct GlobalIgnore;
 
 struct GrepOptions {
   std::string pattern;  // a regular expression in ripgrep's syntax
@@ -268,7 +279,7 @@ struct GrepOptions {
   // Set by the library: the decryption of the files, and the user's global ignore file for the Python module. Not
   // owned. A wrapper passes them on; other callers leave them null.
   const GrepDecoder* decoder = nullptr;
-  const IgnoreRules* global_ignore = nullptr;
+  const GlobalIgnore* global_ignore = nullptr;
 };
 
 struct GrepLine {
@@ -351,7 +362,8 @@ class FileSystem {
   // wait for a disk, the network or a long-held lock; the caller then uses read() on another thread.
   virtual std::optional<Bytes> try_read(const Context& ctx, PathView path);
   // Like read(), but returns the range and the metadata of the whole file as one consistent snapshot. To read a file in
-  // parts, pass the version of the first part as range.expected_version for the others.
+  // parts, pass the version of the first part as range.expected_version for the others. The cache may then return
+  // that version without asking the backend whether it is still the latest.
   // Errors: not_found, is_a_directory, stale_handle (another version), io (also if it changed during every attempt).
   virtual Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) = 0;
   // read_range() of the whole file: data.size() equals meta.size.
@@ -377,6 +389,9 @@ class FileSystem {
   // Sets the modification time to now, or creates an empty file.
   // Errors: not_found (parent).
   virtual FlaggedResult<void> touch(const Context& ctx, PathView path) = 0;
+  // Sets the modification time of a file or directory, in nanoseconds since 1970-01-01 UTC.
+  // Errors: not_found, not_supported (the storage chooses the times, as S3 does).
+  virtual FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns);
   // Sets the permission bits.
   // Errors: not_found, not_supported (a backend without modes).
   virtual FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) = 0;

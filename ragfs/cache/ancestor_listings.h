@@ -21,7 +21,7 @@
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/known_directories.h"
 #include "ragfs/cache/mount_state.h"
-#include "ragfs/cache/path_hints.h"
+#include "ragfs/cache/stats/path_hints.h"
 
 namespace ragfs {
 

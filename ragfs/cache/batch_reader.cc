@@ -51,6 +51,10 @@ class BatchReader::Lookups {
     if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot)) return nullptr;
     return &*results_[slot].hit;
   }
+  bool is_in_blocks(size_t slot) const {
+    const std::optional<CacheHit>& entry = results_[slot].hit ? results_[slot].hit : results_[slot].unconfirmed;
+    return entry && !entry->has_content();
+  }
   bool needs_revalidation(size_t slot) const { return reads_.needs_revalidation(results_[slot]); }
   // Asks the backend for the file's version and returns the entry if it is still current. Consumes the slot.
   std::optional<CacheHit> revalidate(const Context& ctx, size_t slot) {
@@ -88,7 +92,10 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   lookups.run(reader_, ctx.deadline);
   for (size_t i = 0; i < paths.size(); ++i) {
     if (slots[i] == kNoSlot) continue;
-    if (const CacheHit* const hit = lookups.hit(slots[i])) {
+    if (lookups.is_in_blocks(slots[i])) {
+      slots[i] = kNoSlot;  // read like a single file
+      for_backend.push_back(i);
+    } else if (const CacheHit* const hit = lookups.hit(slots[i])) {
       serve(i, CacheHit(*hit).payload());  // payload() consumes the hit; the copy shares the buffer
     } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
@@ -112,6 +119,19 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
   });
   return results;
+}
+
+void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths) {
+  if (!is_remote(mount_.backend().traits())) return;
+  Lookups lookups(mount_, reads_);
+  std::vector<size_t> slots;
+  for (const PathView path : paths) {
+    if (mount_.serves(path)) slots.push_back(lookups.add(path, ObjectKind::file));
+  }
+  lookups.run(reader_, ctx.deadline);
+  std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
+  if (slots.size() < 2) return;
+  executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.revalidate(ctx, slots[i]); });
 }
 
 std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::span<const PathView> paths) {

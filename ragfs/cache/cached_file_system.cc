@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/scan/scanner.h"
 
@@ -28,7 +29,8 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       read_ahead_(make_read_ahead(mount_, *domain_)),
       writes_(mount_, *domain_, directories_, read_ahead_.get()),
       verifier_(mount_, domain_->reader(), writes_, config.verify_one_in),
-      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_,
+      blocks_(std::make_unique<BlockReader>(mount_, domain_->tiers(), domain_->clock(), domain_->fills())),
+      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_, *blocks_,
              read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(*this, mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
@@ -71,6 +73,7 @@ void CachedFileSystem::warm_in_background() {
 }
 
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
+  blocks_->stop();
   if (scanner_) scanner_->stop();
   return !read_ahead_ || read_ahead_->stop(deadline);
 }

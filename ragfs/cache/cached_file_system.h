@@ -25,6 +25,7 @@
 
 namespace ragfs {
 
+class BlockReader;
 class Scanner;
 
 class CachedFileSystem final : public FileSystem {
@@ -112,6 +113,9 @@ class CachedFileSystem final : public FileSystem {
     return writes_.truncate(ctx, path, size);
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override { return writes_.touch(ctx, path); }
+  FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override {
+    return writes_.set_mtime(ctx, path, mtime_ns);
+  }
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return writes_.chmod(ctx, path, mode);
   }
@@ -150,6 +154,7 @@ class CachedFileSystem final : public FileSystem {
   bool on_outside_change(PathView path, bool is_directory, bool renamed_into_place) {
     return outside_changes_.on_event(path, is_directory, renamed_into_place);
   }
+  void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void suspect(PathView subtree) { outside_changes_.suspect(subtree); }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report) {
@@ -187,6 +192,7 @@ class CachedFileSystem final : public FileSystem {
   std::unique_ptr<ReadAhead> read_ahead_;  // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;
+  const std::unique_ptr<BlockReader> blocks_;
   ReadPath reads_;
   BatchReader batches_;
   TreeWalker walker_;

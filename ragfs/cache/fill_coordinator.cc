@@ -6,6 +6,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/blocks/file_blocks.h"
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/mount_state.h"
@@ -65,7 +66,8 @@ ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) co
 template <typename T>
 FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
                                                         const CachePath& target, ObjectKind kind,
-                                                        InflightTable<T>& flights, int64_t max_flight_age_ns) {
+                                                        InflightTable<T>& flights, int64_t max_flight_age_ns,
+                                                        uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
   FlightTicket<T> ticket{.fill = start};
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
@@ -75,7 +77,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
     return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass_cache && is_valid(start.stamp)) {
-    const FlightKey key{tiers_.key_hash(target, kind), target.backend->identity_hash, target.path.text()};
+    const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
     auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);
     if (entry.role == InflightTable<T>::Role::leader) {
@@ -132,9 +134,12 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
 
 // --- Backend reads ---
 
-Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const CachePath& target) {
-  FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_);
-  return load_file(ctx, mount, target, ticket);
+Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                               const ReadRange& range) {
+  // The secret seed keeps users from constructing ranges with equal hashes.
+  const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
+  FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, INT64_MAX, range_hash);
+  return load_file(ctx, mount, target, ticket, range);
 }
 
 Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const CachePath& target) {
@@ -166,10 +171,10 @@ Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mou
 }
 
 Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,
-                                               FlightTicket<FileContent>& ticket) {
+                                               FlightTicket<FileContent>& ticket, const ReadRange& range) {
   if (ticket.result) return *std::move(ticket.result);
   RAGFS_PAUSE_POINT("fill.before_backend_read");
-  Result<FileContent> content = mount.backend().read_file(ctx, target.path);
+  Result<FileContent> content = mount.backend().read_range(ctx, target.path, range);
   mount.read_latency().add(clock_.now_ns() - ticket.began_ns);
   RAGFS_PAUSE_POINT("fill.after_backend_read");
   // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
@@ -182,7 +187,19 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   if (!content) {
     const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
     if (absent && policy.negative_ttl_ms > 0) store_absence(target, *ticket.fill, policy.negative_ttl_ms);
-  } else if (policy.may_fill && content->data.size() <= policy.max_bytes) {
+  }
+  if (!content || !policy.may_fill) return content;
+  const uint64_t bytes = content->data.size();
+  const bool is_complete = range.is_whole() || (range.offset == 0 && bytes == content->meta.size);
+  const bool fits_whole = is_complete && bytes <= policy.max_bytes;
+  if (FileBlocks::applies_to(mount, content->meta) &&
+      (!fits_whole || bytes > tiers_.provider().capabilities().max_value_bytes)) {
+    if (ctx.is_prefetch) return content;
+    // The attributes come last, so that other readers join this flight until the blocks are stored.
+    FileBlocks(mount, tiers_, clock_, target.path, content->meta, *ticket.fill)
+        .put(range.offset, content->data.view(), 0, ctx.deadline);
+    store(target, ObjectKind::file, *ticket.fill, content->meta, "", {.preferred = true}, ctx.deadline);
+  } else if (fits_whole) {
     store(target, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
           {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
   }
@@ -229,21 +246,6 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
     }
   }
   return *std::move(listings);
-}
-
-Result<FileContent> FillCoordinator::read_prefix(const Context& ctx, MountState& mount, const CachePath& target,
-                                                 uint64_t size) {
-  const ReadStart start = begin_fill(target, ctx.deadline);
-  Result<FileContent> prefix = mount.backend().read_range(ctx, target.path, {.size = size});
-  if (!prefix) return prefix;
-  const uint64_t bytes = prefix->data.size();
-  mount.counters().add(CacheCounter::bytes_from_backend, bytes);
-  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
-  if (bytes == prefix->meta.size && !flags_of(prefix).aliased && policy.may_fill && bytes <= policy.max_bytes) {
-    store(target, ObjectKind::file, start, prefix->meta, prefix->data.view(),
-          {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
-  }
-  return prefix;
 }
 
 Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
@@ -309,7 +311,9 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   }
   if (at.scanner != nullptr) at.scanner->report(at.path, kind, ScanListener::Event::stored);
   RAGFS_PAUSE_POINT("fill.before_put");
-  const std::string header = encode_envelope(describe_entry(at, kind, meta, fill, clock_), payload);
+  EnvelopeInfo info = describe_entry(at, kind, meta, fill, clock_);
+  if (kind == ObjectKind::file && payload.empty() && meta.size != 0) info.part = FilePart::attributes;
+  const std::string header = encode_envelope(info, payload);
   options.ttl_ms = clock_.ttl_ms();
   const CacheKey key = tiers_.key(at, kind);
   tiers_.put_near(fill.stamp, key, {header, payload}, options);

@@ -56,11 +56,11 @@ class FillCoordinator {
   FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives,
                   CacheCounters& counters);
 
-  // Errors: timeout, the backend's.
-  Result<FileContent> read_file(const Context& ctx, MountState& mount, const CachePath& target);
+  // Only reads of equal ranges share a flight. A range has no expected version, and begins at a block. It is stored if
+  // it is a whole small file, or a part of a file that is cached in blocks. Errors: timeout, the backend's.
+  Result<FileContent> read_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                const ReadRange& range = {});
   Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const CachePath& target);
-  // Reads the first `size` bytes (0 = all) outside single-flight, and stores them if they are the whole file.
-  Result<FileContent> read_prefix(const Context& ctx, MountState& mount, const CachePath& target, uint64_t size);
   // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
   // Errors: as read_dir(); not_supported if the listing is aliased.
   Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
@@ -102,11 +102,11 @@ class FillCoordinator {
   // the ticket permits a read, as a leader or directly, or holds a timeout.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountState& mount, const CachePath& target, ObjectKind kind,
-                        InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX);
+                        InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
   // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
   Result<FileContent> load_file(const Context& ctx, MountState& mount, const CachePath& target,
-                                FlightTicket<FileContent>& ticket);
+                                FlightTicket<FileContent>& ticket, const ReadRange& range = {});
   Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
                                      FlightTicket<SharedListing>& ticket);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,

@@ -47,6 +47,7 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       revalidate_ns_(due_age_ns(config)),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
+      blocks_(config.blocks),
       enabled_(config.enabled),
       confirmations_(backend, clock, revalidate_ns_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);

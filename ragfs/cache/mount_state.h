@@ -9,6 +9,7 @@
 #include <string>
 
 #include "ragfs/base/latency_histogram.h"
+#include "ragfs/cache/blocks/block_config.h"
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
@@ -25,6 +26,7 @@ struct CachedMountConfig {
   bool enabled = true;
   IdentityUse use;
   int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
+  bool is_long_running = true;            // false for a single command, whose memory cache is empty
   bool cached_grep = false;               // grep reads files through the cache and fills it
   bool cached_encrypted_grep = true;      // the same for a search with a decoder
   uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
@@ -32,6 +34,7 @@ struct CachedMountConfig {
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
+  BlockConfig blocks;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
@@ -53,6 +56,7 @@ class MountState {
   // The result belongs to one call, and borrows the text of `path`.
   CachePath cache_path(PathView path) const { return {*identity_, path, &confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
+  const BlockConfig& blocks() const { return blocks_; }
   // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
   // mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
@@ -115,6 +119,7 @@ class MountState {
   const int64_t revalidate_ns_;
   const int64_t max_age_ns_;
   const MountPolicy policy_;
+  const BlockConfig blocks_;
   std::atomic<bool> enabled_;
   ScanListener* scanner_ = nullptr;
   mutable Confirmations confirmations_;

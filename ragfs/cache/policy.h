@@ -17,7 +17,7 @@
 namespace ragfs {
 
 struct CachePolicyConfig {
-  uint64_t max_file_size_bytes = 1 << 20;                  // larger files are never cached
+  uint64_t max_file_size_bytes = 1 << 20;                  // larger files are cached in blocks, or not at all
   uint64_t max_listing_bytes = 8 << 20;                    // encoded size; larger listings are never cached
   std::vector<std::string> cacheable_prefixes;             // only these subtrees are cached; empty = all
   std::vector<std::string> bypass_prefixes;                // these subtrees are never cached

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/read_after_stat.h"
@@ -18,18 +19,22 @@ namespace {
 constexpr int64_t kResponseTimeoutMs = 5'000;
 constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
 
-// Both return the data, and store the metadata unless `meta` is nullptr.
-std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileMeta* meta) {
+// Both return the data, and store the rest unless `details` is nullptr.
+std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileContent* details) {
   if (!hit) return std::nullopt;
-  if (meta != nullptr) *meta = hit->meta();
+  if (details != nullptr) details->meta = hit->meta();
   return std::move(*hit).payload();
 }
 
-Result<Bytes> data_of_file(Result<FileContent> content, FileMeta* meta) {
+Result<Bytes> data_of_file(Result<FileContent> content, FileContent* details) {
   if (!content) return std::unexpected(std::move(content.error()));
-  if (meta != nullptr) *meta = std::move(content->meta);
-  return std::move(content->data);
+  Bytes data = std::move(content->data);
+  if (details != nullptr) *details = *std::move(content);
+  return data;
 }
+
+// The key of the hint that a range of this file cannot fill the cache.
+uint64_t unfillable_hint(const CachePath& target) { return mix64(target.absence_id() + kMaxRangeFillBytes); }
 
 template <typename T>
 bool is_not_found(const Result<T>& result) {
@@ -40,23 +45,25 @@ bool is_not_found(const Result<T>& result) {
 
 // --- Files ---
 
-Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta) {
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange& range, FileContent* details) {
   const CachePath target = mount_.cache_path(path);
   // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
   // A hit needs only may_hit(). The slower serves() also rejects lock and control files, which are never stored.
   std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
-                              : meta == nullptr                         ? try_payload(target)
-                                                : data_of_hit(try_find(target, ObjectKind::file), meta);
-  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, range, meta);
+                              : details == nullptr                      ? try_payload(target)
+                                                   : data_of_hit(try_find(target, ObjectKind::file), details);
+  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, range, details);
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
   } else {
     if (!data && !reader_.is_certain_miss(target, ObjectKind::file)) {
       if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
-      data = data_of_hit(find(ctx, target, ObjectKind::file), meta);
+      std::optional<CacheHit> hit = find_for_read(ctx, target, range);
+      if (hit && !hit->has_content()) return data_of_file(read_blocks(ctx, target, range, hit->meta()), details);
+      data = data_of_hit(std::move(hit), details);
     }
     // The caller may know of an outside change that the entry lacks, so only the backend can reject its version.
-    if (meta != nullptr && data && !check_expected_version(path, range, meta->version)) data.reset();
+    if (details != nullptr && data && !check_expected_version(path, range, details->meta.version)) data.reset();
     if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
       if (!range.is_whole()) data = std::move(*data).slice(range.offset, range.size == 0 ? SIZE_MAX : range.size);
       if (ReadAfterStat::stat_has_waited()) target.waited_for_backend = true;
@@ -66,15 +73,15 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange&
     if (is_known_absent(ctx, target) || is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, path);
     count_miss(path, /*triggers_read_ahead=*/true);
   }
-  if (range.is_whole() && range.expected_version.empty()) return load_file(ctx, target, meta);
-  return data_of_file(load_range(ctx, target, range), meta);
+  return data_of_file(load_range(ctx, target, range), details);
 }
 
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
-  FileMeta meta;
-  Result<Bytes> data = read(ctx, path, range, &meta);
+  FileContent content;
+  Result<Bytes> data = read(ctx, path, range, &content);
   if (!data) return std::unexpected(std::move(data.error()));
-  return FileContent{*std::move(data), std::move(meta)};
+  content.data = *std::move(data);
+  return content;
 }
 
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
@@ -88,11 +95,11 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
 
 // Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
 Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                      FileMeta* meta) {
+                                      FileContent* details) {
   mount_.counters().add(CacheCounter::bypass);
   const auto read_backend = [&] {
-    return meta == nullptr ? mount_.backend().read(ctx, target.path, range.offset, range.size)
-                           : data_of_file(mount_.backend().read_range(ctx, target.path, range), meta);
+    return details == nullptr ? mount_.backend().read(ctx, target.path, range.offset, range.size)
+                              : data_of_file(mount_.backend().read_range(ctx, target.path, range), details);
   };
   if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
@@ -101,36 +108,91 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& targe
   return fills_.read_caching_absence(ctx, target, policy.negative_ttl_ms, read_backend);
 }
 
-Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target, FileMeta* meta) {
-  Result<FileContent> content = fills_.read_file(ctx, mount_, target);
-  if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
-  return data_of_file(std::move(content), meta);
+// A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
+// would cost a mount without a log one request per part.
+std::optional<CacheHit> ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  LookupResult found = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
+  if (entry && !entry->has_content() && !range.expected_version.empty()) return std::move(entry);
+  return accept(ctx, target, std::move(found));
 }
 
-// Asking for the size first would cost a request, so the range is extended to cover any small file. A hint records that
-// this was useless, and later ranges of that file are read as they are.
-Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
-  const uint64_t limit = std::min(kMaxRangeFillBytes, policy.max_bytes);
-  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
-  if (ctx.bypass_cache || !policy.may_fill || range.offset >= limit) return read_exactly();
-  const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
-  const uint64_t hint = mix64(target.absence_id() + kMaxRangeFillBytes);
-  if (hints_.get(hint) != 0 || (listed && *listed && (*listed)->size > limit)) return read_exactly();
-
-  const bool is_to_end = range.size == 0 || range.size > UINT64_MAX - range.offset;
-  Result<FileContent> content =
-      fills_.read_prefix(ctx, mount_, target, is_to_end ? 0 : std::max(limit, range.offset + range.size));
-  // A local file that grows all the time, such as a log, has no snapshot of that length.
-  const bool is_unstable = !content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits());
-  if (is_unstable || (content && (content->meta.size > limit || !content->meta.cacheable))) hints_.set(hint, 1);
-  if (!content) return is_unstable ? read_exactly() : content;
-  if (auto same = check_expected_version(target.path, range, content->meta.version); !same) {
-    return std::unexpected(std::move(same.error()));
+Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                          FileMeta meta) {
+  // The entry may come from a process with other settings.
+  if (FileBlocks::applies_to(mount_, meta) && check_expected_version(target.path, range, meta.version) &&
+      verifier_.accepts_hit(ctx, target.path)) {
+    Result<FileContent> content = blocks_.read(ctx, target, range, {.meta = std::move(meta)});
+    if (content || content.error().code != ErrorCode::stale_handle || !range.expected_version.empty()) {
+      if (!content || ReadAfterStat::stat_has_waited()) target.waited_for_backend = true;
+      count_answer(target, CacheCounter::file_hit, CacheCounter::file_miss);
+      return content;
+    }
   }
-  content->data = content->data.slice(range.offset, is_to_end ? SIZE_MAX : range.size);
+  count_miss(target.path, /*triggers_read_ahead=*/false);
+  return load_range(ctx, target, range);
+}
+
+Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {
+  return data_of_file(load_range(ctx, target, {}), nullptr);
+}
+
+// Asking for the size first would cost a request, so a range is extended to cover any small file, and to whole blocks.
+// The result may end before `range` does: the rest is read in parallel once the version is known.
+std::optional<ReadRange> ReadPath::range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  constexpr uint64_t kMaxBytes = uint64_t{1} << 62;  // no file is larger, and sums cannot overflow
+  const BlockConfig& blocks = mount_.blocks();
+  const std::optional<ReadRange> unchanged = range.is_whole() ? std::optional(ReadRange()) : std::nullopt;
+  if (ctx.bypass_cache || (range.is_whole() && !blocks.enabled())) return unchanged;
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (!policy.may_fill || range.offset >= kMaxBytes || hints_.get(unfillable_hint(target)) != 0) return unchanged;
+
+  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, policy.max_bytes);
+  const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
+  const bool is_listed = listed && *listed;
+  const bool is_large = is_listed && (*listed)->size > small_bytes;
+  const bool may_be_small = !is_large && range.offset < small_bytes;
+  Extent extent{range.offset, range.size == 0 ? kMaxBytes : range.offset + std::min(range.size, kMaxBytes)};
+  if (may_be_small) extent = {0, std::max(extent.end, small_bytes)};
+  if (!blocks.enabled()) {
+    return may_be_small ? std::optional(ReadRange{.size = extent.end >= kMaxBytes ? 0 : extent.end}) : std::nullopt;
+  }
+  // A whole read can join a prefetch. It also saves a request for an empty object, of which S3 sends no range.
+  if (may_be_small && (is_listed || range.is_whole())) return ReadRange();
+  extent = extent.aligned(blocks.block_bytes);
+  const uint64_t max_bytes = std::max(blocks.first_request_bytes(), policy.max_bytes);
+  return ReadRange{.offset = extent.begin, .size = std::min(extent.size(), max_bytes)};
+}
+
+Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  // One request always yields one version, so this is also the way to read a file that keeps changing.
+  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
+  const std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
+  if (!filled) return read_exactly();
+  Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
+  if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
+  // A flight may be older than an outside change that the caller knows of.
+  if (content && !check_expected_version(target.path, range, content->meta.version)) return read_exactly();
+  if (range.is_whole() && filled->is_whole()) return content;
+
+  // A local file that grows all the time, such as a log, has no snapshot of that length.
+  if (!content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits())) {
+    if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
+    return read_exactly();
+  }
+  if (!content) return content;
+  const uint64_t filled_bytes = content->data.size();
+  content->data = content->data.slice(range.offset - filled->offset, range.size == 0 ? SIZE_MAX : range.size);
+  if (FileBlocks::applies_to(mount_, content->meta)) {
+    content = blocks_.read(ctx, target, range, *std::move(content));
+    return content || content.error().code != ErrorCode::stale_handle ? content : read_exactly();
+  }
+  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
+  if (content->meta.size > small_bytes || !content->meta.cacheable) hints_.set(unfillable_hint(target), 1);
+  const bool is_at_end = filled->offset + filled_bytes >= content->meta.size;
+  if (!is_at_end && (range.size == 0 || content->data.size() < range.size)) return read_exactly();
   // A few bytes must not keep the whole buffer alive.
-  if (content->data.size() < limit / 2) content->data = Bytes::copy(content->data.view());
+  if (content->data.size() < filled_bytes / 2) content->data = Bytes::copy(content->data.view());
   return content;
 }
 
@@ -166,7 +228,9 @@ std::optional<CacheHit> ReadPath::try_find(const CachePath& target, ObjectKind k
 
 std::optional<CacheHit> ReadPath::find_file(const Context& ctx, const CachePath& target) {
   if (reader_.is_certain_miss(target, ObjectKind::file)) return std::nullopt;
-  return find(ctx, target, ObjectKind::file);
+  std::optional<CacheHit> hit = find(ctx, target, ObjectKind::file);
+  if (hit && !hit->has_content()) hit.reset();
+  return hit;
 }
 
 std::optional<CacheHit> ReadPath::find(const Context& ctx, const CachePath& target, ObjectKind kind) {
@@ -304,7 +368,8 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
                   .size = info.size,
                   .mode = info.mode,
                   .mtime_ns = info.mtime_ns,
-                  .kind = FileKind::file};
+                  .kind = FileKind::file,
+                  .version_hash = info.version.empty() ? 0 : hash64(info.version)};
 }
 
 CachedStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {

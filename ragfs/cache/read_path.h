@@ -3,6 +3,7 @@
 // A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
 // backend through the FillCoordinator. This class decides whether a path may use the cache (MountPolicy), revalidates
 // old entries, and counts hits and misses. The Verifier compares a sample of file hits with the backend.
+// The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -16,6 +17,7 @@
 
 namespace ragfs {
 
+class BlockReader;
 class ReadAhead;
 class Verifier;
 
@@ -23,7 +25,7 @@ class ReadPath {
  public:
   // `read_ahead` may be nullptr.
   ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
-           KnownDirectories& directories, Verifier& verifier, ReadAhead* read_ahead)
+           KnownDirectories& directories, Verifier& verifier, BlockReader& blocks, ReadAhead* read_ahead)
       : mount_(mount),
         reader_(reader),
         fills_(fills),
@@ -31,6 +33,7 @@ class ReadPath {
         directories_(directories),
         ancestors_(mount, reader, fills, hints, directories),
         verifier_(verifier),
+        blocks_(blocks),
         read_ahead_(read_ahead) {}
 
   // As in FileSystem.
@@ -58,7 +61,7 @@ class ReadPath {
   // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
   std::optional<Bytes> try_payload(const CachePath& target);
   std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
-  // The blocking lookup of a file, after a non-blocking one has missed.
+  // The blocking lookup of a file, after a non-blocking one has missed. Misses for a file in blocks.
   std::optional<CacheHit> find_file(const Context& ctx, const CachePath& target);
   // True for an entry that is older than `revalidate_ms` or that the log cannot confirm. Such an entry is served only
   // if the backend still has its version. It then gets a new stamp.
@@ -70,7 +73,7 @@ class ReadPath {
   // The same for the listings of its ancestors. May list one in the backend, and then counts `miss` instead.
   bool is_unlisted(const Context& ctx, const CachePath& target, CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
-  Result<Bytes> load_file(const Context& ctx, const CachePath& target, FileMeta* meta = nullptr);
+  Result<Bytes> load_file(const Context& ctx, const CachePath& target);
   // The same for a listing; also calls is_unlisted() and counts the miss.
   Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
 
@@ -98,11 +101,17 @@ class ReadPath {
   void count_answer(const CachePath& target, CacheCounter hit, CacheCounter miss) {
     mount_.counters().add(target.waited_for_backend ? miss : hit);
   }
-  // Sets `*meta` on success. `meta` may be nullptr unless the range has an expected version.
-  Result<Bytes> read(const Context& ctx, PathView path, const ReadRange& range, FileMeta* meta);
-  Result<Bytes> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range, FileMeta* meta);
-  // Reads a range from the backend after a miss. The same request fills the cache if the file is small.
+  // Stores the rest of the result in `*details`, which may be nullptr if the range has only an offset and a size.
+  Result<Bytes> read(const Context& ctx, PathView path, const ReadRange& range, FileContent* details);
+  Result<Bytes> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range,
+                              FileContent* details);
+  std::optional<CacheHit> find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // Reads a large file whose entry has `meta`, and counts the hit or miss.
+  Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const ReadRange& range, FileMeta meta);
+  // Reads a range from the backend after a miss, and fills the cache.
   Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // The first request of load_range(); nullopt if nothing could be stored.
+  std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);
   std::optional<CacheHit> find(const Context& ctx, const CachePath& target, ObjectKind kind);
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
@@ -119,6 +128,7 @@ class ReadPath {
   KnownDirectories& directories_;
   AncestorListings ancestors_;
   Verifier& verifier_;
+  BlockReader& blocks_;
   ReadAhead* const read_ahead_;
 };
 

@@ -29,13 +29,16 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   const std::optional<CacheHit> before = look_up();
   if (!before) return true;
   ++report.objects;
-  const Result<std::string> expected = read_backend(ctx, path, kind);
+  // Blocks are used only for the version in the file's entry, so a large file need not be downloaded.
+  const std::string_view cached = before->has_content() ? before->envelope.payload : before->envelope.info.version;
+  const Result<std::string> expected =
+      before->has_content() ? read_backend(ctx, path, kind) : Result<std::string>(mount_.backend().version(ctx, path));
   const bool removed = !expected && kind == ObjectKind::file && expected.error().code == ErrorCode::not_found;
   if (!expected && !removed) {
     ++report.unreadable;
     return true;
   }
-  if (expected && before->envelope.payload == *expected) return true;
+  if (expected && cached == *expected) return true;
   const std::optional<CacheHit> after = look_up();
   if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
   ++report.mismatches;

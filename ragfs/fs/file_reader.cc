@@ -7,10 +7,16 @@
 namespace ragfs {
 
 Result<Bytes> FileReader::next(const Context& ctx, uint64_t max_bytes) {
-  if (remaining_bytes_ == 0) return Bytes();
+  Result<FileContent> chunk = read(ctx, max_bytes, /*may_split=*/false);
+  if (!chunk) return std::unexpected(std::move(chunk.error()));
+  return std::move(chunk->data);
+}
+
+Result<FileContent> FileReader::read(const Context& ctx, uint64_t max_bytes, bool may_split) {
+  if (remaining_bytes_ == 0) return FileContent();
   if (ctx.should_stop()) return fail_at(ErrorCode::timeout, path_);
   const uint64_t wanted = std::min(max_bytes, remaining_bytes_);
-  ReadRange range{.offset = offset_, .size = wanted == kToEnd ? 0 : wanted};
+  ReadRange range{.offset = offset_, .size = wanted == kToEnd ? 0 : wanted, .may_split = may_split};
   if (meta_) range.expected_version = meta_->version;
   Result<FileContent> chunk = fs_.read_range(ctx, path_, range);
   if (!chunk && chunk.error().code != ErrorCode::stale_handle) return std::unexpected(std::move(chunk.error()));
@@ -18,11 +24,11 @@ Result<Bytes> FileReader::next(const Context& ctx, uint64_t max_bytes) {
   if (!chunk || (is_unversioned && (chunk->meta.size != meta_->size || chunk->meta.mtime_ns != meta_->mtime_ns))) {
     return fail(ErrorCode::io, fmt::format("{}: changed while it was read; try again", path_.text()));
   }
-  meta_ = std::move(chunk->meta);
-  offset_ += chunk->data.size();
-  const bool is_at_end = chunk->data.size() < wanted || offset_ >= meta_->size;
+  meta_ = chunk->meta;
+  offset_ += chunk->size_bytes();
+  const bool is_at_end = chunk->size_bytes() < wanted || offset_ >= meta_->size;
   remaining_bytes_ = is_at_end ? 0 : std::min(remaining_bytes_ - wanted, meta_->size - offset_);
-  return std::move(chunk->data);
+  return chunk;
 }
 
 }  // namespace ragfs

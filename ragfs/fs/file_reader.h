@@ -28,8 +28,17 @@ class FileReader {
   // `reads_whole` or `control`, so that the file is read only once.
   // Errors: those of read(); io if the file has changed.
   Result<Bytes> next(const Context& ctx, uint64_t max_bytes);
+  // The same with ReadRange::may_split, which saves copying cached blocks.
+  Result<FileContent> next_split(const Context& ctx, uint64_t max_bytes) { return read(ctx, max_bytes, true); }
+  // Skips bytes that the caller has read by other means. Requires that as many remain.
+  void skip(uint64_t bytes) {
+    offset_ += bytes;
+    remaining_bytes_ -= bytes;
+  }
 
  private:
+  Result<FileContent> read(const Context& ctx, uint64_t max_bytes, bool may_split);
+
   FileSystem& fs_;
   const PathView path_;
   uint64_t offset_;

@@ -67,7 +67,7 @@ struct Services {
   WorkerPool pool;
   std::atomic<bool> draining{false};       // the server is shutting down and rejects new requests
   std::atomic<int> streaming_searches{0};  // streaming greps in progress
-  std::atomic<int> large_blocks{0};        // held by FileSources
+  std::atomic<int> large_chunks{0};        // see LargeChunkPermit
 };
 
 }  // namespace ragfs::server

@@ -34,6 +34,8 @@ void round_trip(std::string_view bytes) {
   const auto path = ragfs::Path::parse(bytes.substr(0, bytes.size() / 2));
   ragfs::EnvelopeInfo info;
   info.kind = static_cast<ragfs::ObjectKind>(1 + seed[1] % 3);
+  if (info.kind == ragfs::ObjectKind::file) info.part = static_cast<ragfs::FilePart>(seed[2] % 3);
+  if (info.part == ragfs::FilePart::block) info.block_offset = seed[0];
   info.epoch = seed[0];
   info.stamp = seed[1];
   info.filled_at_ns = static_cast<int64_t>(seed[2]);
@@ -50,6 +52,7 @@ void round_trip(std::string_view bytes) {
   require(decoded->payload == payload && decoded->info.path == info.path && decoded->info.version == info.version);
   require(decoded->info.kind == info.kind && decoded->info.epoch == info.epoch && decoded->info.stamp == info.stamp);
   require(decoded->info.expires_at_ns == info.expires_at_ns && decoded->info.size == info.size);
+  require(decoded->info.part == info.part && decoded->info.block_offset == info.block_offset);
   object[seed[2] % object.size()] ^= static_cast<char>(1 + seed[1] % 255);
   require(!ragfs::decode_envelope(object, true).has_value());
 }

@@ -150,12 +150,12 @@ def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
     ragfs(*options, "import", source, "/")
     ragfs(*options, "write", "/single.md", "single")
     sent.clear()
-    assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 1
+    assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 2
     with serving(*options) as (_, request):
         for name, content in {**files, "single.md": b"single"}.items():
             assert request(f"/api/v1/files?path=/{name}") == content.decode()
         assert not sent.of("GET", ".md"), "the disk tier has the files that earlier processes wrote"
         sent.clear()
         assert request("/api/v1/files?path=/large.txt") == large
-        # The first GET would have been enough for a small file. Two chunks follow.
-        assert len(sent.of("GET", "large.txt")) == 3 and len(sent.of("HEAD", "large.txt")) <= 5
+        # The blocks that `cat` stored are read again if the file was only seconds old.
+        assert len(sent.of("GET", "large.txt")) <= 2 and len(sent.of("HEAD", "large.txt")) <= 1

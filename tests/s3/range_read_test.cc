@@ -31,8 +31,20 @@ TEST_F(S3Ranges, OneRequestChecksTheVersion) {
   EXPECT_EQ(read({UINT64_MAX, UINT64_MAX, version}), " of 10");
   EXPECT_EQ(count_requests([&] { EXPECT_EQ(kind(fs->read(ctx, P("/f"), 10, 3)), "ok"); }), 1U);
   put("/f", "abcdefghij");
-  EXPECT_EQ(count_requests([&] { EXPECT_EQ(read({2, 3, version}), "stale_handle"); }), 1U);
+  EXPECT_EQ(count_requests([&] { EXPECT_EQ(read({2, 3, version}), "stale_handle"); }), 2U);
   EXPECT_EQ(read({10, 3, version}), "stale_handle");
+}
+
+TEST_F(S3Ranges, StoreMayRejectOrIgnoreIfMatch) {
+  const std::string version = fs->version(ctx, P("/f")).value();
+  for (const int status : {400, 412, 501}) {
+    proxy.set_handler([=](const ProxyRequest& request) {
+      return request.head.contains("if-match:") ? ProxyAction::status(status) : ProxyAction();
+    });
+    EXPECT_EQ(count_requests([&] { EXPECT_EQ(read({2, 3, version}), "234 of 10"); }), 3U) << status;
+  }
+  answer_gets(200, "abcdefghij", "another");
+  EXPECT_EQ(read({2, 3, version}), "stale_handle");
 }
 
 TEST_F(S3Ranges, SizeIsRightWithoutContentRange) {

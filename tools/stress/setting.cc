@@ -213,6 +213,14 @@ void add_multi_node_settings(std::vector<StressSetting>& settings) {
   gaps.provider_faults.resurrect = 20'000;
   gaps.mount.policy.negative_ttl_ms = 1'000;
   settings.push_back(gaps);
+
+  // Most files consist of blocks, and the longer ones of several segments.
+  for (StressSetting blocks : {nodes, gaps}) {
+    blocks.name += "-in-blocks";
+    blocks.mount.blocks.block_bytes = 16;
+    blocks.mount.policy.max_file_size_bytes = blocks.mount.blocks.small_file_bytes();
+    settings.push_back(blocks);
+  }
 }
 
 std::vector<StressSetting> make_settings() {

@@ -163,7 +163,7 @@ void Layout::add_scope(std::string_view name, size_t directories, size_t files, 
 std::string content_of(std::string_view path, uint64_t number) {
   // The number comes first, so that a short prefix identifies the write.
   std::string text = fmt::format("v{:016x} {} ", number, path);
-  text.append(number % 500, 'x');
+  text.append(number % 500, static_cast<char>('g' + number % 17));  // a block of another write differs
   return text;
 }
 

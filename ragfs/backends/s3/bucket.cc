@@ -70,6 +70,10 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
     content.meta.exact =
         std::from_chars(total.data(), total.data() + total.size(), content.meta.size).ec == std::errc();
   }
+  // RequestGroup adds this form of the header when it cuts the range out of a whole object.
+  content.range_ignored =
+      response->http.header("content-range").starts_with("bytes */") && content.meta.size > response->http.body.size();
+  if (content.range_ignored) response->http.body.shrink_to_fit();
   content.data = Bytes::from_string(std::move(response->http.body));
   return content;
 }

@@ -20,13 +20,36 @@ FileInfo directory_info(PathView path) {
   return {path.is_root() ? "/" : std::string(path.name()), 0, kDefaultDirMode, 0, FileKind::directory};
 }
 
+// The inverse of ObjectMeta::file_meta(), whose versions are "ETAG-SIZE-TIME". Empty if there is no strong ETag.
+std::string_view etag_of_version(std::string_view version) {
+  for (int field = 0; field < 2; ++field) version = version.substr(0, version.contains('-') ? version.rfind('-') : 0);
+  return version.find_first_of("\"\r\n") == std::string_view::npos ? version : std::string_view();
+}
+
+// If-Match only saves the transfer of another version; the caller compares the reply's ETag anyway. Some stores reject
+// the header although it matches, so a HEAD confirms a rejection.
+Result<S3Response> send_get(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  if (const std::string_view etag = etag_of_version(range.expected_version); !etag.empty()) {
+    S3Request request = Bucket::get_request(key, range.offset, range.size);
+    request.headers.emplace_back("if-match", fmt::format("\"{}\"", etag));
+    Result<S3Response> response = bucket.send(ctx, std::move(request));
+    if (!response || (response->status != 412 && response->status != 400 && response->status != 501)) return response;
+    const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
+    if (meta && *meta && (*meta)->etag != etag) {
+      return fail(ErrorCode::stale_handle,
+                  fmt::format("s3 GET {}: changed while it was being read; read it again", key));
+    }
+  }
+  return bucket.send(ctx, Bucket::get_request(key, range.offset, range.size));
+}
+
 }  // namespace
 
 Result<std::optional<Bucket::Content>> ObjectReader::get(const Context& ctx, const std::string& key,
                                                          const ReadRange& range) const {
   const bool needs_meta = !range.data_only || !range.expected_version.empty();
   for (int attempt = 0; attempt < kRangeAttempts; ++attempt) {
-    auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(key, range.offset, range.size)));
+    auto content = bucket_.parse_get(send_get(bucket_, ctx, key, range));
     if (!content || !*content || (*content)->meta.exact || !needs_meta) return content;
     // The response does not describe the object, as for a range past its end. A HEAD does, if it agrees with the data.
     const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, key);
@@ -45,8 +68,6 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
   if (!key) return std::unexpected(key.error());
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
-  const bool is_bounded = range.is_whole() && ctx.max_file_bytes < kMaxOffset;
-  if (is_bounded) range.size = ctx.max_file_bytes + 1;
   auto content = get(ctx, *key, range);
   if (content && !*content) {
     const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
@@ -64,7 +85,6 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
       return std::unexpected(std::move(is_file.error()));
     }
   }
-  if (is_bounded && (*content)->data.size() >= range.size) return fail_at(ErrorCode::too_large, path);
   return **std::move(content);
 }
 

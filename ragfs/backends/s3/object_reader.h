@@ -15,7 +15,7 @@ class ObjectReader {
   ObjectReader(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
   // The metadata describes the whole object that the data is from, unless `range` has no use for it.
-  // Errors: not_found, is_a_directory, too_large (Context::max_file_bytes).
+  // Errors: not_found, is_a_directory, stale_handle.
   Result<Bucket::Content> read(const Context& ctx, PathView path, ReadRange range) const;
   // The object of a file, with its key. Errors: not_found, is_a_directory.
   Result<ObjectMeta> head(const Context& ctx, PathView path) const;

@@ -152,7 +152,8 @@ std::vector<Result<FileInfo>> S3Backend::stat_many(const Context& ctx, std::span
 Result<FileContent> S3Backend::read(const Context& ctx, PathView path, const ReadRange& range) {
   Result<Bucket::Content> content = reader_.read(ctx, path, range);
   if (!content) return std::unexpected(std::move(content.error()));
-  return FileContent{std::move(content->data), content->meta.file_meta()};
+  return FileContent{
+      .data = std::move(content->data), .meta = content->meta.file_meta(), .range_ignored = content->range_ignored};
 }
 
 std::vector<Result<Bytes>> S3Backend::read_many(const Context& ctx, std::span<const PathView> paths) {

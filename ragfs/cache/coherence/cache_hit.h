@@ -16,6 +16,8 @@ struct CacheHit {
   Bytes object;  // owns the memory that `envelope` points into
   DecodedEnvelope envelope;
 
+  // False for a large file, whose entry has only its attributes. Non-blocking lookups never return such an entry.
+  bool has_content() const { return envelope.info.part == FilePart::whole; }
   // The payload is the last part of `object`. The result shares its memory.
   Bytes payload() && { return std::move(object).slice(object.size() - envelope.payload.size()); }
   FileMeta meta() const {

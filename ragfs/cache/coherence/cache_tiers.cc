@@ -1,7 +1,9 @@
 #include "ragfs/cache/coherence/cache_tiers.h"
 
+#include <algorithm>
 #include <array>
 #include <utility>
+#include <vector>
 
 namespace ragfs {
 
@@ -20,11 +22,29 @@ void CacheTiers::clear_near() {
 }
 
 Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline deadline) {
+  ++purges_;
   const std::array<std::string, 2> prefixes = keys_.object_prefixes(account);
   Result<uint64_t> erased = provider_.erase_prefixes(prefixes, deadline);
   // The near cache is purged even if the provider failed, and last, so that readers cannot copy the entries back.
   if (near_) near_->erase_if([&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); });
   return erased;
+}
+
+void CacheTiers::note_blocks(const CacheKey& file, uint64_t end) {
+  const auto count = static_cast<uint32_t>(std::min(end, kMaxErasedBlocks));
+  if (count > block_counts_.get(file.hash())) block_counts_.set(file.hash(), count);
+}
+
+void CacheTiers::erase_blocks(const CacheKey& file, Deadline deadline) {
+  const uint32_t count = block_counts_.get(file.hash());
+  if (count == 0) return;
+  block_counts_.set(file.hash(), 0);
+  std::vector<CacheKey> keys;
+  for (uint32_t index = 0; index < count; ++index) {
+    keys.push_back(KeySpace::block_key(file, index));
+    if (near_) near_->erase(keys.back());
+  }
+  (void)provider_.erase_many(keys, deadline);
 }
 
 }  // namespace ragfs

@@ -4,12 +4,14 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <string_view>
 
 #include "ragfs/cache/coherence/backend_domain.h"
 #include "ragfs/cache/format/key_space.h"
+#include "ragfs/cache/stats/path_hints.h"
 #include "ragfs/cache/tiers/guarded_provider.h"
 #include "ragfs/cache/tiers/near_tier.h"
 
@@ -47,11 +49,21 @@ class CacheTiers {
   void clear_near();
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
+  uint64_t purges() const { return purges_.load(); }  // how many have begun
+
+  // Records that a file may have blocks below the index `end`. Mutations of other files then need no provider call.
+  void note_blocks(const CacheKey& file, uint64_t end);
+  // Deletes the recorded blocks of a file, at most kMaxErasedBlocks. Best effort: it only frees space.
+  void erase_blocks(const CacheKey& file, Deadline deadline);
 
  private:
+  static constexpr uint64_t kMaxErasedBlocks = 4096;
+
   const KeySpace keys_;
   GuardedProvider provider_;
   const std::unique_ptr<NearTier> near_;
+  std::atomic<uint64_t> purges_{0};
+  PathHints block_counts_;
 };
 
 }  // namespace ragfs

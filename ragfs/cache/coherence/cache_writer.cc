@@ -35,6 +35,7 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::s
     if (object.kind == ObjectKind::subtree) continue;
     update.outdated.push_back(tiers_.key(CachePath(plan.backend(), object.path), object.kind));
     if (tiers_.near() != nullptr) tiers_.near()->erase(update.outdated.back());
+    if (object.kind == ObjectKind::file) tiers_.erase_blocks(update.outdated.back(), deadline);
   }
   counters_.add(CacheCounter::invalidation, plan.objects().size());
   if (!values.empty()) put(update, values);

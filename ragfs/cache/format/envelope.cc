@@ -3,6 +3,7 @@
 #include <bit>
 #include <cassert>
 #include <cstring>
+#include <utility>
 
 #include "ragfs/base/hash.h"
 
@@ -13,6 +14,10 @@ static_assert(std::endian::native == std::endian::little, "the format is little-
 
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
 constexpr uint8_t kFormatVersion = 2;    // readers reject other versions; increment it when Header changes
+
+// Values of Header::kind besides those of ObjectKind. Older readers reject them, and so never take a part for a file.
+constexpr uint8_t kAttributesKind = 4;
+constexpr uint8_t kBlockKind = 5;
 
 struct Header {
   uint32_t magic;
@@ -25,7 +30,7 @@ struct Header {
   uint64_t stamp;
   int64_t filled_at_ns;
   int64_t expires_at_ns;
-  uint64_t scope_generation;
+  uint64_t scope_generation;  // or the offset of a block
   uint64_t size;
   int64_t mtime_ns;
   uint32_t mode;
@@ -65,13 +70,14 @@ std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload) 
   header.magic = kMagic;
   header.format_version = kFormatVersion;
   header.kind = static_cast<uint8_t>(info.kind);
+  if (info.part != FilePart::whole) header.kind = info.part == FilePart::block ? kBlockKind : kAttributesKind;
   header.path_size = static_cast<uint16_t>(info.path.size());
   header.identity_hash = info.identity_hash;
   header.epoch = info.epoch;
   header.stamp = info.stamp;
   header.filled_at_ns = info.filled_at_ns;
   header.expires_at_ns = info.expires_at_ns;
-  header.scope_generation = info.scope_generation;
+  header.scope_generation = info.part == FilePart::block ? info.block_offset : info.scope_generation;
   header.size = info.size;
   header.mtime_ns = info.mtime_ns;
   header.mode = info.mode;
@@ -93,9 +99,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   Header header;
   std::memcpy(&header, object.data(), sizeof header);
   if (header.magic != kMagic || header.format_version != kFormatVersion) return std::nullopt;
-  if (header.kind < static_cast<uint8_t>(ObjectKind::file) || header.kind > static_cast<uint8_t>(ObjectKind::subtree)) {
-    return std::nullopt;
-  }
+  if (header.kind < static_cast<uint8_t>(ObjectKind::file) || header.kind > kBlockKind) return std::nullopt;
   const size_t head_size = sizeof header + header.path_size + header.version_size;
   if (object.size() != head_size + header.payload_size || header.scope_size > header.path_size) return std::nullopt;
   if (verify && envelope_checksum(object.substr(0, head_size), object.substr(head_size)) != header.checksum) {
@@ -116,6 +120,11 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
       .path = object.substr(sizeof header, header.path_size),
       .version = object.substr(sizeof header + header.path_size, header.version_size),
   };
+  if (header.kind >= kAttributesKind) {
+    decoded.info.kind = ObjectKind::file;
+    decoded.info.part = header.kind == kBlockKind ? FilePart::block : FilePart::attributes;
+    decoded.info.block_offset = std::exchange(decoded.info.scope_generation, 0);
+  }
   decoded.payload = object.substr(head_size);
   return decoded;
 }

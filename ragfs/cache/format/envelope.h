@@ -17,6 +17,13 @@
 
 namespace ragfs {
 
+// The payload of an entry of the kind `file`. All other entries are `whole`.
+enum class FilePart : uint8_t {
+  whole,
+  attributes,  // no payload: the file is large, and its content is cached in blocks (ragfs/cache/blocks)
+  block,
+};
+
 // The metadata of an entry. Times are nanoseconds since 1970-01-01 UTC.
 struct EnvelopeInfo {
   ObjectKind kind = ObjectKind::file;
@@ -31,6 +38,8 @@ struct EnvelopeInfo {
   uint32_t mode = 0;
   std::string_view path;     // relative to the backend's root
   std::string_view version;  // the backend's version of the path; "" = unknown
+  FilePart part = FilePart::whole;
+  uint64_t block_offset = 0;  // of a block's payload in the file
 };
 
 struct DecodedEnvelope {
@@ -58,6 +67,7 @@ struct PeekedHeader {
   size_t payload_at = 0;  // offset of the payload
 };
 // Fills `peeked` and returns true if `object` is an envelope of this kind, identity and path with consistent lengths.
+// Accepts only FilePart::whole.
 // Does not verify the checksum, so use it only for objects in this process's memory. Returning a std::optional instead
 // would make a hit 10 % slower.
 bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,

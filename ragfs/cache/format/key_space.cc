@@ -108,6 +108,10 @@ CacheKey KeySpace::key(ObjectKind kind, uint64_t identity_hash, PathView path) c
   });
 }
 
+CacheKey KeySpace::block_key(const CacheKey& file, uint64_t index) {
+  return CacheKey(fmt::format("{}-{}", file.text(), index), block_key_hash(file, index));
+}
+
 std::array<std::string, 2> KeySpace::object_prefixes(std::string_view account) const {
   const std::string part = encode_key_part(account);
   std::array<std::string, 2> out;

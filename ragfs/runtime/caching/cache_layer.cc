@@ -246,10 +246,17 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
   const bool repeats_hit = mount.config.watch && !config.use.shared;
   config.cached_grep = mount.config.cached_grep.value_or(traits.recursive_listing || (traits.database && repeats_hit));
-  config.cached_encrypted_grep = mount.config.cached_grep.value_or(true);
+  config.cached_encrypted_grep =
+      mount.config.cached_grep.value_or(mount.config.watch || services.local_root == nullptr);
+  config.is_long_running = mount.config.watch;
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.policy = policy_config(config_.cache);
+  // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
+  const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !mount.config.watch};
+  if ((is_remote(traits) || traits.database) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
+    config.blocks = blocks;
+  }
   for (const std::string& prefix : mount.config.bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
   }
@@ -420,6 +427,17 @@ void CacheLayer::set_on(bool on) {
 Result<void> CacheLayer::flush(Deadline deadline) {
   for (const Mount& mount : mounts()) (void)mount.file_system->cache();  // a child has to mount them first
   return process()->domain().flush(deadline);
+}
+
+void CacheLayer::revalidate(const std::vector<Path>& paths) {
+  constexpr size_t kMaxFiles = 16;  // about one round trip; the caller may never read them
+  for (const Mount& mount : mounts()) {
+    std::vector<PathView> files;
+    for (const PathView path : paths) {
+      if (files.size() < kMaxFiles && path.is_within(mount.path)) files.push_back(path.relative_to(mount.path));
+    }
+    if (mount.uses_cache && files.size() > 1) mount.file_system->cache()->revalidate(Context(), files);
+  }
 }
 
 void CacheLayer::suspect(PathView path) {

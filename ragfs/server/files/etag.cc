@@ -34,13 +34,12 @@ bool parse_tag_list(std::string_view text, std::vector<std::string>& tags) {
   return true;
 }
 
-// The tag of a large file: a hash of its version, or of its size and modification time if it has none.
+}  // namespace
+
 std::string version_etag(const FileMeta& meta) {
   const Hash128 hash = hash128(meta.version.empty() ? fmt::format("{} {}", meta.size, meta.mtime_ns) : meta.version);
   return fmt::format("\"v{:016x}{:016x}\"", hash.high, hash.low);
 }
-
-}  // namespace
 
 std::string content_etag(std::string_view content) {
   const Hash128 hash = hash128(content);

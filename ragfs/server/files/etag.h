@@ -20,6 +20,8 @@ inline constexpr uint64_t kMaxHashedBytes = 1 << 20;
 
 // The quoted tag of a file of up to kMaxHashedBytes.
 std::string content_etag(std::string_view content);
+// The quoted tag of a larger file: a hash of its version, or of its size and modification time if it has none.
+std::string version_etag(const FileMeta& meta);
 
 // The metadata and entity tag of a file or directory.
 struct TaggedFile {

@@ -457,7 +457,12 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
   while (!closed_) {
     Result<Bytes> part;
     std::function<void()> job = [&] { part = next_part(source); };
-    const bool accepted = co_await on_worker(std::move(job), true);
+    bool accepted = true;
+    if (source.is_ready()) {
+      job();
+    } else {
+      accepted = co_await on_worker(std::move(job), true);
+    }
     if (accepted && !part && !closed_) body_error_ = "the body was cut short: " + part.error().text();
     if (!accepted || !part) break;
     if (part->empty()) {

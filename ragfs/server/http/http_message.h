@@ -47,6 +47,8 @@ class BodySource {
   virtual ~BodySource() = default;
   // Returns the next part, or no bytes at the end. An error closes the connection, so the client sees a truncated body.
   virtual Result<Bytes> next() = 0;
+  // True if next() would not block, so that the event loop may call it.
+  virtual bool is_ready() const { return false; }
   // Makes a blocked next() return soon. May be called from any thread and does not block.
   virtual void abandon() {}
 };

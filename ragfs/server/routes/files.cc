@@ -166,21 +166,48 @@ HttpResponse read_part(Services& services, const Call& call, const ReadRequest& 
   return response;
 }
 
-// Like read_tagged(). Most files are small, so it tries the read first if asking for the size would be a round trip.
-Result<TaggedFile> read_for_request(Services& services, const Call& call, const ReadRequest& request) {
+// The bytes of a large file that were read together with its tag.
+struct FirstChunk {
+  uint64_t offset = 0;
+  FileContent content;
+  LargeChunkPermit permit;
+};
+
+// The bytes that the response will probably have, before the size and the tag of the file are known. At least one.
+Span expected_span(const ReadRequest& request) {
+  constexpr Span kFirstByte{0, 1};
+  if (request.span.size == 0 || (request.range == nullptr && !request.conditions.empty())) return kFirstByte;
+  if (request.range == nullptr) return request.span;
+  return request.range->starts_with("bytes=-") ? kFirstByte
+                                               : parse_range(*request.range, kMaxOffset).value_or(kFirstByte);
+}
+
+// Like read_tagged(). Where a request is a round trip, one read yields the size, the version and the first chunk.
+Result<TaggedFile> read_for_request(Services& services, const Call& call, const ReadRequest& request,
+                                    FirstChunk& first) {
   FileSystem& fs = services.fs();
-  const bool wants_all =
-      call.request.method == "GET" && request.range == nullptr && request.span.offset == 0 && !request.span.size;
-  if (wants_all && services.instance.is_remote(request.path) && !fs.try_stat(call.context, request.path)) {
-    Context bounded = call.context;
-    bounded.max_file_bytes = kMaxHashedBytes;
-    const Result<Bytes> content = fs.read(bounded, request.path, 0, 0);
-    if (!content && content.error().code != ErrorCode::too_large) return std::unexpected(content.error());
-    if (content && content->size() <= kMaxHashedBytes) {
-      return TaggedFile{{.size = content->size()}, content_etag(content->view()), *content};
-    }
+  const Path& path = request.path;
+  if (call.request.method != "GET" || !services.instance.is_remote(path) || services.instance.reads_whole(path)) {
+    return read_tagged(fs, call.context, path);
   }
-  return read_tagged(fs, call.context, request.path);
+  const std::optional<FileInfo> known = fs.try_stat(call.context, path);
+  if (known && known->size <= kMaxHashedBytes) return read_tagged(fs, call.context, path);
+
+  const Span span = expected_span(request);
+  const uint64_t wanted = span.size.value_or(UINT64_MAX);
+  if (wanted > kMaxHashedBytes) first.permit = try_acquire_large_chunk(services);
+  const uint64_t size = std::min(wanted, first.permit ? FileSource::kLargeChunkBytes : kMaxHashedBytes);
+  Result<FileContent> chunk =
+      fs.read_range(call.context, path, {.offset = span.offset, .size = size, .may_split = first.permit != nullptr});
+  if (!chunk) return std::unexpected(std::move(chunk.error()));
+  const FileMeta meta = chunk->meta;
+  if (meta.size <= kMaxHashedBytes) {
+    if (chunk->data.size() != meta.size) return read_tagged(fs, call.context, path);  // the range has filled the cache
+    return TaggedFile{{.size = meta.size}, content_etag(chunk->data.view()), chunk->data};
+  }
+  first.offset = span.offset;
+  first.content = *std::move(chunk);
+  return TaggedFile{{.size = meta.size}, version_etag(meta), std::nullopt, meta};
 }
 
 // A file of up to kMaxHashedBytes is read whole and its ETag is a content hash. A larger one is tagged by its version.
@@ -189,7 +216,8 @@ HttpResponse read_file(Services& services, Call& call) {
   if (!request) return error_reply(request.error());
   if (services.instance.is_control(request->path)) return read_control_file(services, call, *request);
   const ReadAfterStat counts_once;
-  auto file = read_for_request(services, call, *request);
+  FirstChunk first;
+  auto file = read_for_request(services, call, *request, first);
   if (!file) return error_reply(file.error());
   if (file->info.is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});
   HttpResponse response = begin_read(*request, file->etag, file->info.size);
@@ -199,6 +227,12 @@ HttpResponse read_file(Services& services, Call& call) {
     response.body = std::move(*file->content).slice(span.offset, *span.size);
     return response;
   }
+  const bool has_first =
+      !first.content.data.empty() && first.offset == span.offset && first.content.size_bytes() <= *span.size;
+  if (has_first && !request->stream && *span.size <= kMaxHashedBytes && first.content.data.size() == *span.size) {
+    response.body = std::move(first.content.data);
+    return response;
+  }
   // A stream would keep a decrypted file in memory without counting it. A body counts towards max_buffered_bytes.
   const bool is_decrypted =
       !file->content && call.request.method != "HEAD" && services.instance.reads_whole(request->path);
@@ -206,6 +240,7 @@ HttpResponse read_file(Services& services, Call& call) {
     return read_part(services, call, *request, *file, std::move(response));
   auto source = std::make_unique<FileSource>(services, call.context, request->path, span.offset, span.size);
   source->pin(*std::move(file));  // the stream fails unless the file still has this ETag
+  if (has_first && first.permit) source->start_with(std::move(first.content), std::move(first.permit));
   response.source = std::move(source);
   if (!request->stream) response.source_size = span.size;
   return response;

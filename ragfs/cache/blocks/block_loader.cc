@@ -1,0 +1,200 @@
+#include "ragfs/cache/blocks/block_loader.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <new>
+#include <utility>
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kBlockWorkers = 8;
+constexpr size_t kDatabaseBlockWorkers = 2;  // other calls need the few connections too
+
+}  // namespace
+
+struct BlockLoader::Load {
+  Load(const FileBlocks& file_in, Extent extent_in, uint64_t stream_begin_in)
+      : file(file_in), extent(extent_in), stream_begin(stream_begin_in) {}
+
+  const FileBlocks file;
+  const Extent extent;
+  const uint64_t stream_begin;
+  std::atomic<bool> is_ahead{false};
+  std::atomic<bool> is_started{false};
+  Deadline expiry;  // guarded by mutex_
+  OneShotEvent done;
+  // These two are constant once `done` is set.
+  Result<LoadedBlocks> result;
+  bool was_abandoned = false;  // the error concerns only the thread that ran the load
+};
+
+BlockLoader::BlockLoader(MountState& mount)
+    : mount_(mount),
+      expiry_("ragfs-block-gc", [this] { return remove_unused(); }),
+      workers_({.name = "ragfs-block",
+                .max_threads = mount.backend().traits().database ? kDatabaseBlockWorkers : kBlockWorkers},
+               [this] { work(); }) {}
+
+// --- The table of loads ---
+
+std::shared_ptr<BlockLoader::Load> BlockLoader::find(const FileBlocks& file, uint64_t offset) const {
+  for (const std::shared_ptr<Load>& load : loads_) {
+    if (load->extent.contains(offset) && load->file.is_same_version(file)) return load;
+  }
+  return nullptr;
+}
+
+std::shared_ptr<BlockLoader::Load> BlockLoader::add(const FileBlocks& file, Extent extent, uint64_t stream_begin) {
+  const Extent segment = Extent{extent.begin, extent.begin + 1}.aligned(mount_.blocks().segment_bytes());
+  extent.end = std::min({extent.end, file.meta().size, ranges_ignored_ ? extent.end : segment.end});
+  for (const std::shared_ptr<Load>& load : loads_) {
+    if (extent.contains(load->extent.begin) && load->file.is_same_version(file)) extent.end = load->extent.begin;
+  }
+  return loads_.emplace_back(std::make_shared<Load>(file, extent, stream_begin));
+}
+
+void BlockLoader::remove(const std::shared_ptr<Load>& load) {
+  const MutexLock lock(mutex_);
+  std::erase(loads_, load);
+}
+
+void BlockLoader::discard_invalid(const FileBlocks& file) {
+  std::vector<std::shared_ptr<Load>> loads;
+  {
+    const MutexLock lock(mutex_);
+    loads = loads_;
+  }
+  for (const std::shared_ptr<Load>& load : loads) {
+    if (load->file.is_same_version(file) && !file.accepts_data_of(load->file)) remove(load);
+  }
+}
+
+Deadline BlockLoader::remove_unused() {
+  const MutexLock lock(mutex_);
+  std::erase_if(loads_, [](const std::shared_ptr<Load>& load) { return load->expiry.expired(); });
+  return loads_.empty() ? Deadline::never() : Deadline::in_ms(kUnusedMs / 10);
+}
+
+// --- Readers ---
+
+void BlockLoader::load_ahead(const FileBlocks& file, Extent extent, uint64_t stream_begin) {
+  if (ranges_ignored_ || stopping_) return;
+  extent = extent.aligned(file.block_bytes());
+  const MutexLock lock(mutex_);
+  uint64_t buffered_bytes = 0;
+  for (const std::shared_ptr<Load>& load : loads_) buffered_bytes += load->extent.size();
+  while (extent.begin < std::min(extent.end, file.meta().size)) {
+    std::shared_ptr<Load> load = find(file, extent.begin);
+    if (load == nullptr && buffered_bytes < mount_.blocks().max_buffered_bytes() && !file.is_in_memory(extent.begin)) {
+      load = add(file, extent, stream_begin);
+      load->is_ahead = true;
+      buffered_bytes += load->extent.size();
+      (void)workers_.wake();  // without a thread, the reader runs the load
+      (void)expiry_.wake_at(Deadline::in_ms(kUnusedMs / 10));
+    }
+    if (load != nullptr) load->expiry = Deadline::in_ms(kUnusedMs);
+    extent.begin = load != nullptr ? load->extent.end : extent.begin + file.block_bytes();
+  }
+}
+
+Result<LoadedBlocks> BlockLoader::next(const Context& ctx, const FileBlocks& file, Extent wanted,
+                                       uint64_t stream_begin) {
+  const Extent blocks = wanted.aligned(file.block_bytes());
+  const bool has_load = [&] {
+    const MutexLock lock(mutex_);
+    return find(file, blocks.begin) != nullptr;
+  }();
+  if (!has_load && file.is_in_memory(blocks.begin)) {
+    // A sequential reader uses a block once, however small its reads are. A stream would otherwise look like hot data.
+    const bool is_use = wanted.begin == blocks.begin || wanted.begin == stream_begin;
+    GetResult block = file.get(blocks.begin, is_use, ctx.deadline);
+    if (block && *block) return LoadedBlocks{.blocks = {**std::move(block)}};
+  }
+  const Result<std::shared_ptr<Load>> joined = join(ctx, file, blocks, stream_begin);
+  if (!joined) return std::unexpected(joined.error());
+  const Load& load = **joined;
+  if (wanted.end >= load.extent.end) remove(*joined);
+  Result<LoadedBlocks> loaded = load.result;
+  const auto skipped = static_cast<ptrdiff_t>((blocks.begin - load.extent.begin) / file.block_bytes());
+  if (loaded) loaded->blocks.erase(loaded->blocks.begin(), loaded->blocks.begin() + skipped);
+  return loaded;
+}
+
+Result<std::shared_ptr<BlockLoader::Load>> BlockLoader::join(const Context& ctx, const FileBlocks& file, Extent extent,
+                                                             uint64_t stream_begin) {
+  while (!ctx.should_stop() && !is_interrupted()) {
+    std::shared_ptr<Load> load;
+    bool is_leader = false;
+    {
+      const MutexLock lock(mutex_);
+      load = find(file, extent.begin);
+      if (load == nullptr) load = add(file, extent, stream_begin);
+      is_leader = !load->is_started.exchange(true);
+    }
+    if (is_leader) run(ctx, load);
+    if (is_leader || (wait_interruptibly(load->done, ctx.deadline) && !load->was_abandoned)) return load;
+  }
+  return fail_at(ErrorCode::timeout, file.path());
+}
+
+// --- Running a load ---
+
+void BlockLoader::run(const Context& ctx, const std::shared_ptr<Load>& load) {
+  try {
+    load->result = read_blocks(ctx, *load);
+  } catch (const std::bad_alloc&) {
+    load->result = fail(ErrorCode::internal, "out of memory");
+  }
+  load->was_abandoned = !load->result && (ctx.should_stop() || is_interrupted());
+  if (!load->result || !load->is_ahead) remove(load);
+  load->done.set();
+}
+
+Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const Load& load) {
+  const FileBlocks& file = load.file;
+  LoadedBlocks loaded;
+  Extent missing;
+  GetResult cached;
+  for (uint64_t offset = load.extent.begin; offset < load.extent.end; offset += file.block_bytes()) {
+    if (cached) cached = file.get(offset, /*is_use=*/true, ctx.deadline);  // a failed provider is not asked again
+    loaded.blocks.push_back(cached && *cached ? **cached : Bytes());
+    if (!loaded.blocks.back().empty()) continue;
+    if (!std::exchange(loaded.used_backend, true)) missing.begin = offset;
+    missing.end = std::min(offset + file.block_bytes(), load.extent.end);
+  }
+  if (!loaded.used_backend) return loaded;
+
+  const Result<FileContent> content = mount_.backend().read_range(
+      ctx, file.path(), {.offset = missing.begin, .size = missing.size(), .expected_version = file.meta().version});
+  if (!content) return std::unexpected(content.error());
+  if (content->data.size() != missing.size()) {
+    return fail(ErrorCode::io, fmt::format("{}: the backend sent {} bytes for a range of {}; try again",
+                                           file.path().text(), content->data.size(), missing.size()));
+  }
+  if (content->range_ignored) set_ranges_ignored();
+  mount_.counters().add(CacheCounter::bytes_from_backend, missing.size());
+  for (uint64_t offset = missing.begin; offset < missing.end; offset += file.block_bytes()) {
+    loaded.blocks[(offset - load.extent.begin) / file.block_bytes()] =
+        content->data.slice(offset - missing.begin, file.block_bytes());
+  }
+  const uint64_t streamed_bytes = missing.begin - std::min(missing.begin, load.stream_begin);
+  file.put(missing.begin, content->data.view(), streamed_bytes, ctx.deadline);
+  return loaded;
+}
+
+std::shared_ptr<BlockLoader::Load> BlockLoader::take_queued() {
+  const MutexLock lock(mutex_);
+  for (const std::shared_ptr<Load>& load : loads_) {
+    if (!stopping_ && !load->is_started.exchange(true)) return load;
+  }
+  return nullptr;
+}
+
+void BlockLoader::work() {
+  const InterruptScope until_stopped([this] { return stopping_.load(); });
+  while (const std::shared_ptr<Load> load = take_queued()) run({.cancelled = &stopping_}, load);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,115 @@
+#include "ragfs/cache/blocks/block_reader.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstring>
+#include <new>
+#include <optional>
+#include <utility>
+
+namespace ragfs {
+namespace {
+
+// Collects the pieces of a range. It copies them only if the caller needs one buffer, or if a few bytes would keep a
+// whole block alive.
+class RangeBuilder {
+ public:
+  RangeBuilder(uint64_t size, bool may_split) : size_(size), may_split_(may_split) {}
+
+  void append(Bytes piece) {
+    constexpr uint64_t kMinSharedBytes = 64 << 10;
+    if (piece.empty()) return;
+    if (size_ >= kMinSharedBytes && (may_split_ || piece.size() == size_)) {
+      (content_.data.empty() ? content_.data : content_.more.emplace_back()) = std::move(piece);
+      return;
+    }
+    if (!buffer_) buffer_.emplace(size_);
+    std::memcpy(buffer_->data() + copied_bytes_, piece.data(), piece.size());
+    copied_bytes_ += piece.size();
+  }
+
+  FileContent finish(const FileMeta& meta) && {
+    if (buffer_) content_.data = std::move(*buffer_).take(copied_bytes_);
+    content_.meta = meta;
+    return std::move(content_);
+  }
+
+ private:
+  const uint64_t size_;
+  const bool may_split_;
+  FileContent content_;
+  std::optional<ByteBuffer> buffer_;
+  uint64_t copied_bytes_ = 0;
+};
+
+}  // namespace
+
+Result<FileContent> BlockReader::read(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                      FileContent known) try {
+  const BlockConfig& config = mount_.blocks();
+  const FileBlocks file(mount_, tiers_, clock_, target.path, known.meta, fills_.begin_fill(target, ctx.deadline));
+  Extent rest{std::min(range.offset, known.meta.size), known.meta.size};
+  if (range.size != 0) rest.end = rest.begin + std::min(range.size, rest.size());
+  if (known.range_ignored) loader_.set_ranges_ignored();
+  loader_.discard_invalid(file);
+
+  const uint64_t stream_begin = track(file.key_hash(), rest);
+  const uint64_t streamed_bytes = rest.begin - stream_begin;
+  // Data that is read ahead is of no use if the next read will discard it, as during a mutation.
+  const bool reads_ahead = streamed_bytes > config.block_bytes / 4 && file.accepts_data_of(file) &&
+                           mount_.policy().cache_policy(target.path, CacheOp::read, ctx).may_prefetch;
+  const auto segment_end = [&](uint64_t offset) { return Extent{0, offset}.aligned(config.segment_bytes()).end; };
+  const uint64_t load_end = reads_ahead ? segment_end(rest.end + 2 * streamed_bytes) : rest.end;
+  const bool is_parallel = reads_ahead || rest.end > segment_end(rest.begin + 1);
+
+  RangeBuilder builder(rest.size(), range.may_split);
+  const auto append = [&](const Bytes& piece) {
+    builder.append(piece.slice(0, rest.size()));
+    rest.begin += std::min<uint64_t>(piece.size(), rest.size());
+  };
+  append(std::exchange(known.data, Bytes()));
+  for (uint64_t loaded_end = 0; rest.size() != 0;) {
+    const uint64_t end = std::min(load_end, segment_end(rest.begin + config.max_ahead_bytes()));
+    if (is_parallel && std::exchange(loaded_end, end) != end) loader_.load_ahead(file, {rest.begin, end}, stream_begin);
+    const Result<LoadedBlocks> loaded = loader_.next(ctx, file, rest, stream_begin);
+    if (!loaded) return std::unexpected(on_failure(ctx, target, loaded.error()));
+    const uint64_t before = rest.begin;
+    for (const Bytes& block : loaded->blocks) append(block.slice(rest.begin % file.block_bytes()));
+    if (loaded->used_backend) {
+      target.waited_for_backend = true;
+    } else {
+      mount_.counters().add(CacheCounter::bytes_from_cache, rest.begin - before);
+    }
+  }
+  return std::move(builder).finish(file.meta());
+} catch (const std::bad_alloc&) {
+  return fail(ErrorCode::too_large, fmt::format("{}: does not fit in memory; read it in parts", target.path.text()));
+}
+
+uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
+  const auto is_continued = [&](const Stream& stream) {
+    // The kernel sends several reads of a mounted file at once, and they may overtake each other.
+    const uint64_t slack = std::min(2 * read.size(), 8 * mount_.blocks().block_bytes);
+    return stream.key_hash == key_hash && read.begin > stream.extent.begin && read.begin + slack >= stream.extent.end &&
+           read.begin <= stream.extent.end + slack;
+  };
+  const MutexLock lock(mutex_);
+  const auto found = std::find_if(streams_.begin(), streams_.end() - 1, is_continued);
+  if (!is_continued(*found)) *found = {key_hash, read};
+  found->extent.end = std::max(found->extent.end, read.end);
+  std::rotate(streams_.begin(), found, found + 1);
+  return streams_.front().extent.begin;
+}
+
+Error BlockReader::on_failure(const Context& ctx, const CachePath& target, Error error) {
+  const bool is_gone = error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory;
+  if (!is_gone && error.code != ErrorCode::stale_handle) return error;
+  const CacheKey key = tiers_.key(target, ObjectKind::file);
+  if (tiers_.near() != nullptr) tiers_.near()->erase(key);
+  (void)tiers_.provider().erase(key, ctx.deadline);  // if this fails, the next read notices the change again
+  error.code = ErrorCode::stale_handle;
+  return error;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,48 @@
+// BlockReader: assembles a range of one version of a large file from its blocks, and detects sequential readers.
+//
+// ReadPath decides which version is read. A *stream* is a series of reads, each of which starts near the end of the
+// previous one. The BlockLoader runs ahead of a stream by twice its length, up to a limit.
+// Bounds: kMaxStreams are tracked; a new one replaces the least recently used.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <array>
+
+#include "ragfs/cache/blocks/block_loader.h"
+#include "ragfs/cache/fill_coordinator.h"
+
+namespace ragfs {
+
+class BlockReader {
+ public:
+  BlockReader(MountState& mount, CacheTiers& tiers, const DomainClock& clock, FillCoordinator& fills)
+      : mount_(mount), tiers_(tiers), clock_(clock), fills_(fills), loader_(mount) {}
+
+  // Reads `range` of the version `known.meta`, to which FileBlocks must apply. `known.data` is the beginning of the
+  // range, if the caller has read it. Sets `target.waited_for_backend` unless all blocks were cached.
+  // Errors: stale_handle if that version is gone, which also deletes the file's entry; timeout; the backend's.
+  Result<FileContent> read(const Context& ctx, const CachePath& target, const ReadRange& range, FileContent known);
+  void stop() { loader_.stop(); }
+
+ private:
+  static constexpr size_t kMaxStreams = 64;
+  struct Stream {
+    uint64_t key_hash = 0;
+    Extent extent;
+  };
+
+  // Adds `read` to its stream, and returns the offset at which that stream began.
+  uint64_t track(uint64_t key_hash, Extent read);
+  // Converts the errors that show an outside change to stale_handle.
+  Error on_failure(const Context& ctx, const CachePath& target, Error error);
+
+  MountState& mount_;
+  CacheTiers& tiers_;
+  const DomainClock& clock_;
+  FillCoordinator& fills_;
+  Mutex mutex_;
+  std::array<Stream, kMaxStreams> streams_ RAGFS_GUARDED_BY(mutex_);  // the most recently used first
+  BlockLoader loader_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,107 @@
+#include "ragfs/cache/blocks/file_blocks.h"
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+#include "ragfs/cache/coherence/cache_writer.h"
+#include "ragfs/cache/coherence/validation.h"
+
+namespace ragfs {
+
+bool FileBlocks::applies_to(const MountState& mount, const FileMeta& meta) {
+  const BlockConfig& config = mount.blocks();
+  return config.enabled() && meta.size > config.small_file_bytes() && meta.cacheable && !meta.version.empty();
+}
+
+FileBlocks::FileBlocks(const MountState& mount, CacheTiers& tiers, const DomainClock& clock, PathView path,
+                       FileMeta meta, const ReadStart& start)
+    : mount_(mount),
+      tiers_(tiers),
+      clock_(clock),
+      path_(path),
+      meta_(std::move(meta)),
+      start_(start),
+      key_(tiers.key(mount.cache_path(path), ObjectKind::file)),
+      // Half of the limit leaves room for the envelope.
+      block_bytes_(std::clamp<uint64_t>(std::bit_floor(tiers.provider().capabilities().max_value_bytes / 2), 1,
+                                        mount.blocks().block_bytes)),
+      purges_(tiers.purges()) {
+  tiers.note_blocks(key_, (meta_.size + block_bytes_ - 1) / block_bytes_);
+}
+
+EnvelopeInfo FileBlocks::describe(uint64_t offset) const {
+  EnvelopeInfo info = describe_entry(mount_.cache_path(path_), ObjectKind::file, meta_, start_, clock_);
+  info.part = FilePart::block;
+  info.block_offset = offset;
+  return info;
+}
+
+Freshness FileBlocks::check(Stamp stamp) const {
+  const bool has_view = start_.stamp.epoch != 0;
+  return has_view ? mount_.cache_path(path_).check_entry(ObjectKind::file, stamp) : Freshness::revalidate;
+}
+
+bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
+  const Validity validity = validate_entry(block, check(stamp_of(block)), Freshness::valid, clock_);
+  if (validity == Validity::valid && !mount_.is_due_for_revalidation(block.filled_at_ns)) return true;
+  if (validity != Validity::valid && validity != Validity::unconfirmed) return false;
+  // Without the whole content, only a version that is never reused is a proof.
+  return !is_racy(block) || mount_.backend().proves_content(block.version, "");
+}
+
+std::optional<Bytes> FileBlocks::accept(const std::optional<Bytes>& object, uint64_t offset, bool verify) const {
+  const std::optional<DecodedEnvelope> decoded = object ? decode_envelope(object->view(), verify) : std::nullopt;
+  if (!decoded) return std::nullopt;
+  const EnvelopeInfo& info = decoded->info;
+  const bool is_this_file = info.identity_hash == mount_.identity()->identity_hash && info.path == path_.text() &&
+                            info.version == meta_.version && info.size == meta_.size;
+  const bool is_this_block =
+      info.part == FilePart::block && info.block_offset == offset && decoded->payload.size() == size_at(offset);
+  if (!is_this_file || !is_this_block || !is_valid(info)) return std::nullopt;
+  return object->slice(object->size() - decoded->payload.size());
+}
+
+bool FileBlocks::is_in_memory(uint64_t offset) const {
+  const uint64_t hash = KeySpace::block_key_hash(key_, offset / block_bytes_);
+  return tiers_.near() != nullptr ? tiers_.near()->may_hold(hash) : tiers_.provider().may_hold(hash);
+}
+
+GetResult FileBlocks::get(uint64_t offset, bool is_use, Deadline deadline) const {
+  const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);
+  NearTier* const near = tiers_.near();
+  if (std::optional<Bytes> block = near ? accept(near->get(key, !is_use), offset, false) : std::nullopt) {
+    near->count(NearCounter::hits);
+    return block;
+  }
+  GuardedProvider& provider = tiers_.provider();
+  GetResult object = is_use ? provider.get(key, deadline) : std::move(provider.peek_many({&key, 1}, deadline).front());
+  if (!object) return object;
+  // The embedded provider verifies what it reads from a disk.
+  std::optional<Bytes> block = accept(*object, offset, !provider.capabilities().zero_copy);
+  if (block && near != nullptr && !mount_.blocks().is_short_lived) {
+    near->put(key, {.payload = (*object)->view()}, {.ttl_ms = clock_.ttl_ms()});
+  }
+  return block;
+}
+
+void FileBlocks::put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const {
+  GuardedProvider& provider = tiers_.provider();
+  const BlockConfig& config = mount_.blocks();
+  if (config.is_short_lived && !provider.capabilities().outlives_process) return;
+  if (!provider.capabilities().zero_copy) {
+    data =
+        data.substr(0, config.sequential_cutoff_bytes() - std::min(streamed_bytes, config.sequential_cutoff_bytes()));
+  }
+  for (; offset < meta_.size && data.size() >= size_at(offset); offset += block_bytes_) {
+    // After a timeout of the provider, the reader should not wait for another one.
+    if (check(start_.stamp) >= Freshness::changed || tiers_.purges() != purges_ || provider.last_call_failed()) return;
+    const std::string_view payload = data.substr(0, size_at(offset));
+    const std::string header = encode_envelope(describe(offset), payload);
+    const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);
+    if (!provider.put(key, {header, payload}, {.ttl_ms = clock_.ttl_ms()}, deadline)) return;
+    data.remove_prefix(payload.size());
+  }
+}
+
+}  // namespace ragfs
