@@ -8,6 +8,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/prefetch/plain_listing.h"
 
 namespace ragfs {
 namespace {
@@ -125,6 +126,7 @@ void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
   if (!predicts_ || throttled()) return;
   if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
   if (predicts_all_) enter_scope(path);
+  if (PlainListing::is_active()) return;
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!try_trigger(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
