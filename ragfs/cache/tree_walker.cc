@@ -1,5 +1,6 @@
 #include "ragfs/cache/tree_walker.h"
 
+#include <algorithm>
 #include <optional>
 #include <set>
 #include <string>
@@ -11,6 +12,7 @@
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/parallel_search.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
@@ -122,9 +124,6 @@ class TreeWalker::CachedSource : public WalkSource {
   Result<std::vector<FileInfo>> list(PathView dir) override {
     return walker_.reads_.read_dir(ctx(), dir, /*triggers_read_ahead=*/false);
   }
-  Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
-    return walker_.read_for_grep(ctx(), file, offset, size);
-  }
 
   // If the listing of `root` is not cached, a recursive listing replaces the request for it.
   Result<Listings> prefetch_root(PathView root, WalkReach reach) override {
@@ -161,11 +160,6 @@ class TreeWalker::CachedSource : public WalkSource {
   }
 
   size_t max_siblings() const override { return fs().traits().recursive_listing ? SIZE_MAX : 0; }
-
-  ReadBatching read_batching(const GrepOptions& /*options*/) const override {
-    if (!is_remote(fs().traits()) || fs().traits().ripgrep_semantics) return {};
-    return {.first_files = 48, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
-  }
 
  protected:
   TreeWalker& walker_;
@@ -219,22 +213,63 @@ class TreeWalker::CachedSource : public WalkSource {
   size_t last_requests_ = 0;
 };
 
-// Uses the files that are already in memory, but adds none to the cache.
-class TreeWalker::NoFillSource final : public CachedSource {
+// Also supplies files, to several threads.
+class TreeWalker::SearchSource final : public CachedSource {
  public:
-  using CachedSource::CachedSource;
+  enum class Mode : uint8_t {
+    fill,
+    no_fill,   // uses the files that are already in memory, but adds none to the cache
+    uncached,  // also lists the backend, which then needs no stat call per entry
+  };
+
+  SearchSource(TreeWalker& walker, const Context& ctx, Mode mode) : CachedSource(walker, ctx), mode_(mode) {
+    ++walker_.running_greps_;
+  }
+  ~SearchSource() override { --walker_.running_greps_; }
+
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    if (mode_ != Mode::uncached) return CachedSource::list(dir);
+    Context listing = ctx();
+    listing.names_only = true;
+    return mount_.backend().read_dir(listing, dir);
+  }
 
   Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
-    std::optional<Bytes> payload;
-    const CachePath target = mount_.cache_path(file);
-    if (mount_.serves(file)) payload = walker_.reads_.try_payload(target);
-    if (!payload) {
-      mount_.counters().add(CacheCounter::bypass);
-      return mount_.backend().read(ctx(), file, offset, size);
-    }
-    walker_.reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
-    return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
+    return read_file(ctx(), file, offset, size);
   }
+
+  ReadBatching read_batching(const GrepOptions& /*options*/) const override {
+    if (!reads_batches_) return {};
+    return {.first_files = 48, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
+  }
+
+  size_t search_threads() const override {
+    if (reads_batches_ && !walker_.expects_memory_hits_) return 1;
+    return std::max<size_t>(1, max_search_threads() / walker_.running_greps_);
+  }
+
+  std::optional<Bytes> read_concurrently(const Context& context, PathView file, uint64_t size) override {
+    if (mode_ == Mode::fill) {
+      if (std::optional<Bytes> hit = walker_.try_read_for_grep(context, file)) return std::move(*hit).slice(0, size);
+    }
+    if (reads_batches_) return std::nullopt;  // a batch sends more requests at once than there are CPUs
+    Result<Bytes> data = read_file(context, file, 0, size);
+    return data ? std::optional(*std::move(data)) : std::nullopt;
+  }
+
+ private:
+  Result<Bytes> read_file(const Context& context, PathView file, uint64_t offset, uint64_t size) {
+    if (mode_ == Mode::fill) return walker_.read_for_grep(context, file, offset, size);
+    if (mode_ == Mode::no_fill) {
+      std::optional<Bytes> hit = walker_.try_read_for_grep(context, file);
+      if (hit) return std::move(*hit).slice(offset, size == 0 ? SIZE_MAX : size);
+      mount_.counters().add(CacheCounter::bypass);
+    }
+    return mount_.backend().read(context, file, offset, size);
+  }
+
+  const Mode mode_;
+  const bool reads_batches_ = is_remote(fs().traits()) && !fs().traits().ripgrep_semantics;
 };
 
 TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches,
@@ -248,7 +283,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
       hints_(hints),
       cached_grep_(config.cached_grep),
       cached_encrypted_grep_(config.cached_encrypted_grep),
-      has_memory_tier_(has_memory_tier),
+      expects_memory_hits_(has_memory_tier && config.is_long_running),
       read_ahead_(read_ahead) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
@@ -315,15 +350,22 @@ Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptio
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
   const bool prefers_backend = traits.database && (ctx.bypass_cache || !mount_.serves(path));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
-    CachedSource source(*this, ctx);
+    SearchSource source(*this, ctx, SearchSource::Mode::fill);
     return walk_grep(source, path, options, sink);
   }
-  // A local directory (the trait ripgrep_semantics) has no batches, so each hit saves a read.
-  if (traits.ripgrep_semantics && has_memory_tier_ && !ctx.bypass_cache && mount_.enabled()) {
-    NoFillSource source(*this, ctx);
-    return walk_grep(source, path, options, sink);
-  }
-  return mount_.backend().grep(ctx, path, options, sink);
+  if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
+  // A local directory has no batches, so each hit saves a read.
+  const bool uses_hits = expects_memory_hits_ && !ctx.bypass_cache && mount_.enabled();
+  SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
+  return walk_grep(source, path, options, sink);
+}
+
+std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView path) {
+  if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
+  const CachePath target = mount_.cache_path(path);
+  std::optional<Bytes> payload = reads_.try_payload(target);
+  if (payload) reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
+  return payload;
 }
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {

@@ -7,6 +7,7 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <string_view>
 #include <vector>
 
@@ -33,8 +34,10 @@ class TreeWalker {
 
  private:
   class CachedSource;
-  class NoFillSource;
+  class SearchSource;
 
+  // Returns the file if it is in this process's memory, and counts the hit.
+  std::optional<Bytes> try_read_for_grep(const Context& ctx, PathView path);
   // Fills the cache with the whole file if it is small enough; otherwise reads only the range.
   Result<Bytes> read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
 
@@ -46,8 +49,9 @@ class TreeWalker {
   PathHints& hints_;        // nonzero for the root of an earlier walk
   const bool cached_grep_;  // grep reads files through the cache and fills it
   const bool cached_encrypted_grep_;
-  const bool has_memory_tier_;
+  const bool expects_memory_hits_;
   ReadAhead* const read_ahead_;
+  std::atomic<size_t> running_greps_{0};
 };
 
 }  // namespace ragfs

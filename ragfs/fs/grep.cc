@@ -5,6 +5,7 @@
 #include <cerrno>
 #include <limits>
 #include <map>
+#include <memory>
 #include <string>
 #include <utility>
 
@@ -13,12 +14,16 @@
 #include "ragfs/fs/ignore_rules.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/parallel_search.h"
 
 namespace ragfs {
 namespace {
 
 constexpr uint64_t kChunkBytes = uint64_t{4} << 20;
 constexpr uint64_t kMaxGrepBatchBytes = uint64_t{16} << 20;
+// A smaller search would end before further threads have started.
+constexpr uint64_t kSerialGrepFiles = 256;
+constexpr uint64_t kSerialGrepBytes = uint64_t{4} << 20;
 // Relative to the directory that they apply to, in order of precedence.
 constexpr std::array<std::string_view, 3> kIgnoreFiles = {"/.ignore", "/.gitignore", "/.git/info/exclude"};
 // A path is matched against every ignore rule, so each of its bytes earns as much search budget as this many bytes of
@@ -108,7 +113,7 @@ class FileSelector {
   // All .ignore files take precedence over all .gitignore files, and so on. Within each kind, the nearest directory
   // with a matching rule decides.
   IgnoreRules::Verdict ignore_verdict(PathView path, bool is_dir) {
-    const IgnoreRules* const global = options_.global_ignore;
+    const GlobalIgnore* const global = options_.global_ignore;
     if (rules_.empty() && global == nullptr) return IgnoreRules::Verdict::none;
     if (!budget_.earn(path.text().size() * kPathByteWeight)) return IgnoreRules::Verdict::none;
     for (size_t kind = 0; kind < kIgnoreFiles.size(); ++kind) {
@@ -121,7 +126,7 @@ class FileSelector {
         if (verdict != IgnoreRules::Verdict::none) return verdict;
       }
     }
-    return global != nullptr ? global->evaluate(path.text().substr(1), is_dir, &budget_) : IgnoreRules::Verdict::none;
+    return global != nullptr ? global->evaluate(path, is_dir, &budget_) : IgnoreRules::Verdict::none;
   }
 
   Result<void> load_rules(PathView dir, const std::vector<FileInfo>& entries) {
@@ -174,7 +179,10 @@ class FileSelector {
   std::map<std::string, DirectoryRules, std::less<>> rules_;
 };
 
-// Searches the selected files. If the source reads in batches, the walk runs ahead of the search by one batch.
+// Searches the selected files. They pass through up to three stages, each of which keeps their order:
+// 1. add(): in a large search, a ParallelSearch finds the matches of most files.
+// 2. enqueue(): if the source reads in batches, the files wait until a batch is full.
+// 3. search() handles the files that are still unsearched, and emit() the others.
 class Grep {
  public:
   Grep(WalkSource& source, PathView root, const GrepOptions& options, const GrepSink& sink, const LinePattern& pattern)
@@ -197,34 +205,64 @@ class Grep {
     if (!info->is_dir()) return drop_value(search(root_));
     // The queued files come before the directory that the walk reports or fails at, and may end the search.
     const UnreadableSink in_order = [this](PathView dir) {
-      if (search_queue()) on_unreadable_(dir);
+      if (flush()) on_unreadable_(dir);
     };
     const Result<void> walked = selector.for_each_file(
         on_unreadable_ ? in_order : nullptr,
-        [this](const WalkItem& file) -> Result<bool> { return batch_files_ == 0 ? search(file.path) : enqueue(file); });
-    if (budget_.ok()) search_queue();
+        [this](const WalkItem& file) -> Result<bool> { return add({Path(file.path), file.info->size}); });
+    if (budget_.ok()) flush();
     return outcome_.value_or(false) ? walked : drop_value(outcome_);
   }
 
  private:
-  struct QueuedFile {
-    Path path;
+  struct QueuedFile : GrepFile {
     bool is_batched = false;
   };
 
-  // This method and the next return false if the search has ended; see outcome_.
-  bool enqueue(const WalkItem& file) {
+  // The methods up to search_queue() return false if the search has ended; see outcome_.
+  bool add(GrepFile file) {
     if (!outcome_.value_or(false)) return false;
+    if (!is_large_ && (++added_files_ > kSerialGrepFiles || searched_bytes_ > kSerialGrepBytes)) {
+      is_large_ = true;
+      const size_t threads = source_.search_threads();
+      if (threads > 1)
+        parallel_ = std::make_unique<ParallelSearch>(source_, options_, pattern_, line_options_, threads);
+    }
+    if (!parallel_) return enqueue(std::move(file));
+    return !parallel_->add(std::move(file)) || take_parallel_results(/*drain=*/false);
+  }
+
+  bool flush() {
+    return outcome_.value_or(false) && (!parallel_ || take_parallel_results(/*drain=*/true)) && search_queue();
+  }
+
+  bool take_parallel_results(bool drain) {
+    while (true) {
+      Result<std::vector<GrepFile>> files = parallel_->take(drain);
+      if (!files) outcome_ = std::unexpected(files.error());
+      if (!files || files->empty()) return files.has_value();
+      for (GrepFile& file : *files) {
+        if (!enqueue(std::move(file))) return false;
+      }
+    }
+  }
+
+  bool enqueue(GrepFile file) {
+    if (queue_.empty() && (file.matches || batch_files_ == 0)) {
+      outcome_ = file.matches ? emit(file) : search(file.path);
+      return outcome_.value_or(false);
+    }
     const bool is_rejected = traits_.is_unlistable && traits_.is_unlistable(file.path);  // read alone, for its error
     // An object store needs more requests to distinguish an empty file from a directory.
-    if (file.info->size == 0 && traits_.recursive_listing && !is_rejected) return true;
-    queue_.push_back({Path(file.path), !is_rejected && file.info->size <= batching_.max_file_bytes});
-    if (queue_.back().is_batched) queued_bytes_ += file.info->size;
+    if (file.listed_bytes == 0 && traits_.recursive_listing && !is_rejected) return true;
+    const bool is_batched = !file.matches && !is_rejected && file.listed_bytes <= batching_.max_file_bytes;
+    if (is_batched) queued_bytes_ += file.listed_bytes;
+    queue_.push_back({std::move(file), is_batched});
     return (queue_.size() < batch_files_ && queued_bytes_ < kMaxGrepBatchBytes) || search_queue();
   }
 
   bool search_queue() {
-    const std::vector<QueuedFile> files = std::exchange(queue_, {});
+    std::vector<QueuedFile> files = std::exchange(queue_, {});
     queued_bytes_ = 0;
     batch_files_ = std::min(batch_files_ * 2, batching_.max_files);
     std::vector<PathView> batch;
@@ -234,21 +272,36 @@ class Grep {
     std::vector<Result<Bytes>> contents;
     if (!batch.empty()) contents = source_.fs().read_many(ctx_, batch);
     auto content = contents.begin();
-    for (const QueuedFile& file : files) {
-      outcome_ = file.is_batched ? search(file.path, std::move(*content++)) : search(file.path);
+    for (QueuedFile& file : files) {
+      if (file.is_batched) {
+        outcome_ = search(file.path, std::move(*content++));
+      } else {
+        outcome_ = file.matches ? emit(file) : search(file.path);
+      }
       if (!outcome_.value_or(false)) break;
     }
     return outcome_.value_or(false);
+  }
+
+  std::string label_of(PathView file) const {
+    return std::string(file == root_ ? "." : file.relative_to(root_).text().substr(1));
+  }
+
+  // Passes the matches of a searched file to the sink. Returns false if the search should stop.
+  Result<bool> emit(GrepFile& file) {
+    for (GrepMatch& match : *file.matches) {
+      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, file.path);
+      match.file = label_of(file.path);
+      if (!sink_(std::move(match)) || --matches_left_ == 0) return false;
+    }
+    return true;
   }
 
   // Searches one file. `whole` is the result of reading it, if that was done. Returns false if the search should stop.
   Result<bool> search(PathView path, std::optional<Result<Bytes>> whole = {}) {
     if (options_.decoder != nullptr)
       whole = decode_stored(options_, path, whole ? *std::move(whole) : source_.read(path, 0, 0));
-    const std::string_view label = path == root_ ? "." : path.relative_to(root_).text().substr(1);
-    const LineSearchOptions options{options_.before_context, options_.after_context, style_.text_only,
-                                    style_.text_only};
-    LineSearch search(pattern_, options, std::string(label), matches_left_, sink_, budget_);
+    LineSearch search(pattern_, line_options_, label_of(path), matches_left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
       if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
@@ -260,6 +313,7 @@ class Grep {
         if (!skip) return std::unexpected(std::move(chunk.error()));
         break;
       }
+      searched_bytes_ += chunk->size();
       if (!search.feed(chunk->view()) || chunk->size() < kChunkBytes) break;
       offset += chunk->size();
     }
@@ -279,6 +333,8 @@ class Grep {
   WalkSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
+  const LineSearchOptions line_options_{options_.before_context, options_.after_context, style_.text_only,
+                                        style_.text_only};
   UnreadableSink on_unreadable_ = options_.on_unreadable;
   SearchBudget budget_{ctx_};  // limits the CPU time of matching; input earns it and matching spends it
   uint64_t matches_left_ = 0;  // remaining under node_limit
@@ -288,7 +344,12 @@ class Grep {
   size_t batch_files_ = batching_.first_files;
   std::vector<QueuedFile> queue_;
   uint64_t queued_bytes_ = 0;    // of the batched files, as listed
-  Result<bool> outcome_ = true;  // of search() for the latest queued file
+  Result<bool> outcome_ = true;  // of the latest file
+
+  uint64_t added_files_ = 0;
+  uint64_t searched_bytes_ = 0;
+  bool is_large_ = false;
+  std::unique_ptr<ParallelSearch> parallel_;
 };
 
 }  // namespace

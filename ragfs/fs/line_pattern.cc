@@ -176,6 +176,7 @@ struct LinePattern::Program {
   // A match contains at most `max_counted_symbols` members of `counted_symbols`.
   icu::UnicodeSet counted_symbols;
   uint64_t max_counted_symbols;
+  LineFilter filter;
 };
 
 LinePattern::LinePattern(std::unique_ptr<Program> program, std::string literal)
@@ -183,6 +184,8 @@ LinePattern::LinePattern(std::unique_ptr<Program> program, std::string literal)
 LinePattern::LinePattern(LinePattern&&) noexcept = default;
 LinePattern& LinePattern::operator=(LinePattern&&) noexcept = default;
 LinePattern::~LinePattern() = default;
+
+const LineFilter& LinePattern::filter() const { return program_->filter; }
 
 Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_insensitive) {
   Result<ParsedRegex> parsed = parse_regex(pattern, case_insensitive);
@@ -205,7 +208,8 @@ Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_ins
   auto regex = std::make_unique<re2::RE2>(whole.text, options);
   if (!regex->ok()) return invalid_regex(kRegexTooLarge);
   const icu::UnicodeSet counted = translator.counted_symbols();
-  Program program{std::move(*alphabet), std::move(regex), whole.steps_per_byte + 1, counted, whole.counted_characters};
+  Program program{std::move(*alphabet),     std::move(regex),   whole.steps_per_byte + 1, counted,
+                  whole.counted_characters, LineFilter(*parsed)};
   return LinePattern(std::make_unique<Program>(std::move(program)), required_literal(*parsed));
 }
 

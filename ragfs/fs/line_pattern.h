@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "ragfs/error.h"
+#include "ragfs/fs/line_filter.h"
 #include "ragfs/fs/search_budget.h"
 
 namespace ragfs {
@@ -25,6 +26,7 @@ class LinePattern {
   bool matches(std::string_view line, SearchBudget& budget) const;
   // Returns a byte string that every matching line contains, or "" if none is known.
   std::string_view literal() const { return literal_; }
+  const LineFilter& filter() const;
 
  private:
   struct Program;

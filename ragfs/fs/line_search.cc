@@ -1,7 +1,5 @@
 #include "ragfs/fs/line_search.h"
 
-#include <string.h>
-
 #include <algorithm>
 #include <cstring>
 
@@ -59,8 +57,11 @@ bool LineSearch::feed_text(std::string_view text) {
     binary_ = nul != std::string_view::npos;
     text = text.substr(0, nul);
   }
+  size_t unfiltered_bytes = SIZE_MAX;
   while (!text.empty() && !ended_) {
-    skip_lines(text);
+    // No line may be skipped if it continues a line of the previous chunk, or if a match needs it as context.
+    if (text.size() < unfiltered_bytes && partial_line_.empty() && pending_.empty())
+      unfiltered_bytes = skip_lines(text);
     const size_t newline = text.find('\n');
     const std::string_view segment = text.substr(0, newline);
     if (partial_line_.size() + segment.size() > kMaxLineBytes) {
@@ -85,18 +86,16 @@ bool LineSearch::feed_text(std::string_view text) {
   return !ended_;
 }
 
-// One memmem() over the chunk is cheaper than matching each line, and most files contain no match.
-void LineSearch::skip_lines(std::string_view& text) {
-  const std::string_view literal = pattern_.literal();
-  // No line may be skipped if it continues a line of the previous chunk, or if it could be needed as context.
-  if (literal.empty() || !partial_line_.empty() || !pending_.empty() || options_.before_context > 0) return;
-  const void* hit = ::memmem(text.data(), text.size(), literal.data(), literal.size());
-  const size_t candidate =
-      hit == nullptr ? text.size() : static_cast<size_t>(static_cast<const char*>(hit) - text.data());
-  const size_t newline = text.substr(0, candidate).rfind('\n');
-  if (newline == std::string_view::npos) return;
-  line_number_ += static_cast<uint64_t>(std::ranges::count(text.substr(0, newline + 1), '\n'));
-  text.remove_prefix(newline + 1);
+size_t LineSearch::skip_lines(std::string_view& text) {
+  const size_t candidate = pattern_.filter().find_candidate(text);
+  const size_t unfiltered_bytes = text.size() - candidate;
+  size_t skipped = start_of_line(text, candidate);
+  // These lines replace all of before_.
+  for (uint64_t i = 0; i < options_.before_context && skipped > 0; ++i) skipped = start_of_line(text, skipped - 1);
+  line_number_ += count_newlines(text.substr(0, skipped));
+  budget_.earn(skipped);
+  text.remove_prefix(skipped);
+  return unfiltered_bytes;
 }
 
 void LineSearch::finish() {
@@ -134,7 +133,7 @@ void LineSearch::process_line(std::string_view raw) {
     raw = replaced;
   }
   pending_bytes_ += pending_.size() * context_line_bytes(raw);
-  if (before_bytes_ + pending_bytes_ > kMaxBufferedLineBytes) return stop_at_limit(kContextTooLarge);
+  if (before_bytes_ + pending_bytes_ > options_.max_buffered_bytes) return stop_at_limit(kContextTooLarge);
   for (GrepMatch& match : pending_) match.after.push_back({line_number_, std::string(raw)});
   if (!stopped_ && found_ < max_matches_ && pattern_.matches(raw, budget_)) {
     ++found_;

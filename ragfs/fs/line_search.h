@@ -34,6 +34,7 @@ struct LineSearchOptions {
   uint64_t after_context = 0;   // lines
   bool skip_binary = false;     // skip a file with a NUL in its first 64 KiB; stop at a later NUL
   bool decode_bom = false;      // decode UTF-16 that has a byte order mark, and drop a UTF-8 mark
+  uint64_t max_buffered_bytes = kMaxBufferedLineBytes;
 };
 
 class LineSearch {
@@ -59,8 +60,9 @@ class LineSearch {
  private:
   bool inspect_first_chunk(std::string_view& bytes);
   bool feed_text(std::string_view text);
-  // Skips leading lines of `text` that cannot match.
-  void skip_lines(std::string_view& text);
+  // Skips the leading lines of `text` that are neither a possible match nor its context. Returns the number of bytes
+  // from the first possible match to the end of `text`.
+  size_t skip_lines(std::string_view& text);
   void process_line(std::string_view raw);
   void emit_matches(bool include_incomplete);
   void stop_at_limit(std::string_view description);

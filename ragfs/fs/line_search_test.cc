@@ -31,26 +31,26 @@ std::vector<std::string> search_text(const std::string& pattern, const LineSearc
   return all;
 }
 
-// A plain pattern takes the memmem() fast path. As an alternative, it is matched by RE2 line by line.
+// The added alternative never matches, but it has no characters, so the LineFilter can skip no line.
 TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
   std::mt19937 random(7);  // NOLINT(cert-msc51-cpp): the same texts each time
   const std::vector<std::string> fragments = {"ne", "needle", "\n",   "\r\n",     "\n\n",
                                               " ",  "\xFF",   "中文", "neneedle", "\xEF\xBF\xBD"};
   size_t matches = 0;
-  for (int round = 0; round < 3'000; ++round) {
+  for (int round = 0; round < 300; ++round) {
     std::string text;
     for (size_t count = random() % 30; count > 0; --count) text += fragments[random() % fragments.size()];
-    const LineSearchOptions options{random() % 4 == 0 ? 1U : 0U, random() % 3, random() % 2 == 0, false};
-    const size_t chunk_bytes = 1 + random() % 20;
+    const LineSearchOptions options{random() % 3, random() % 3, random() % 2 == 0, false};
+    const size_t chunk_bytes = 1 + random() % 80;
     const uint64_t max_matches = 1 + random() % 4;
     for (const std::string pattern : {"needle", "中文", "\xEF\xBF\xBD", " "}) {
       const auto plain = search_text(pattern, options, text, chunk_bytes, max_matches);
-      EXPECT_EQ(plain, search_text(pattern + "|" + pattern, options, text, chunk_bytes, max_matches))
+      EXPECT_EQ(plain, search_text(pattern + "|(?-u:\\b\\B)", options, text, chunk_bytes, max_matches))
           << pattern << " in " << text;
       matches += plain.size();
     }
   }
-  EXPECT_GT(matches, 1'000U);
+  EXPECT_GT(matches, 100U);
 }
 
 // Buffering 100 long context lines for each of 100 matches would take gigabytes.

@@ -3,9 +3,10 @@
 // This class reads from a FileSystem and chooses by its traits. An object store lists the whole subtree at once, a
 // database lists sibling directories in one statement, and both read files in batches. The cache derives a source that
 // requests only its misses (cache/tree_walker.cc). A source affects the cost of a walk, not its results.
-// Thread safety: belongs to one thread.
+// Thread safety: belongs to one thread, except for read_concurrently().
 #pragma once
 
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -55,6 +56,13 @@ class WalkSource {
   virtual size_t max_siblings() const;
 
   virtual ReadBatching read_batching(const GrepOptions& options) const;
+
+  // How many threads a grep may use, including the caller's.
+  virtual size_t search_threads() const { return 1; }
+  // Called by all these threads. Returns the first `size` bytes, or nullopt to leave the file to read() or to a batch.
+  virtual std::optional<Bytes> read_concurrently(const Context& /*ctx*/, PathView /*file*/, uint64_t /*size*/) {
+    return std::nullopt;
+  }
 
  private:
   FileSystem& fs_;

@@ -66,6 +66,21 @@ def test_cached_grep_applies_to_an_encrypted_mount(tmp_path, monkeypatch, settin
         assert (hits() > before) == fills
 
 
+@pytest.mark.parametrize("agfs", [{}, {"encryption": {"root_key_env": "ROOT_KEY"}}], ids=["plain", "encrypted"])
+def test_a_search_on_several_threads_keeps_its_order_and_sees_writes(tmp_path, monkeypatch, agfs):
+    monkeypatch.setenv("ROOT_KEY", "ab" * 32)
+    names = [f"/d{number // 50:02}/{number:03}.md" for number in range(600)]
+    mount = {"type": "localfs", "local_dir": str(make_tree(tmp_path / "local", {})), "durability": "none"}
+    options = configured(tmp_path, mount, **agfs)
+    ragfs(*options, "import", make_tree(tmp_path / "source", {name[1:]: TEXT for name in names}), "/")
+    assert ragfs(*options, "grep", "needle").stdout.splitlines() == [f"{name}:1:a needle" for name in names]
+    with serving(*options) as (_, request):
+        for limit in (1000, 1000, 450):
+            body = {"path": "/", "pattern": "needle", "recursive": True, "limit": limit}
+            assert [match["file"] for match in json.loads(request("/api/v1/grep", body))["matches"]] == names[:limit]
+            ragfs(*options, "write", names.pop(400), input="hay")
+
+
 UPSTREAM_RULES = """
 import json, sys, oracle
 oracle.stand_in_for_openviking()

@@ -165,7 +165,17 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
 }
 
 Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, const ReadRange& range) const {
-  auto file = is_lock_file_name(path.name()) ? open_lock_file(call, path) : paths_.open_file(call, path, O_RDONLY);
+  Result<OpenFile> file;
+  if (is_lock_file_name(path.name())) {
+    file = open_lock_file(call, path);
+  } else if (range.offset == 0 && range.size >= kSmallFileBytes) {  // as in grep, whose files are mostly small and old
+    auto opened = paths_.open(call, path, O_RDONLY);
+    if (!opened) return std::unexpected(std::move(opened.error()));
+    file = OpenFile{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+    if (auto small = try_read_small(path, *file)) return *std::move(small);
+  } else {
+    file = paths_.open_file(call, path, O_RDONLY);
+  }
   if (!file) return std::unexpected(std::move(file.error()));
   const auto read_once = [&]() -> Result<FileContent> {
     auto bytes = read_at(files_, path, file->fd.get(), range.offset, bytes_in_range(*file, range));
