@@ -70,4 +70,11 @@ IgnoreRules::Verdict IgnoreRules::evaluate(std::string_view rel_path, bool is_di
   return Verdict::none;
 }
 
+IgnoreRules::Verdict GlobalIgnore::evaluate(PathView path, bool is_dir, SearchBudget* budget) const {
+  const std::string host_path = mount_dir + std::string(path.text().substr(1));
+  const std::string_view text = host_path;
+  if (!text.starts_with(working_dir)) return unanchored_rules.evaluate(text.substr(1), is_dir, budget);
+  return rules.evaluate(text.substr(working_dir.size()), is_dir, budget);
+}
+
 }  // namespace ragfs

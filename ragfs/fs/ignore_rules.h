@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -15,7 +16,7 @@ namespace ragfs {
 
 struct IgnoreSyntax {
   bool match_bytes = false;    // '?' and a class match one byte, as in Git and upstream, instead of one character
-  bool skip_anchored = false;  // the file belongs to no directory of the tree
+  bool skip_anchored = false;  // for paths outside the directory that the rules belong to
 };
 
 class IgnoreRules {
@@ -43,6 +44,17 @@ class IgnoreRules {
   };
   std::vector<Rule> rules_;
   bool match_bytes_ = false;
+};
+
+// The user's global Git ignore file, for one local mount. As in ripgrep, its rules belong to the working directory.
+struct GlobalIgnore {
+  IgnoreRules rules;
+  IgnoreRules unanchored_rules;
+  std::string working_dir;  // host paths that end with '/'
+  std::string mount_dir;
+
+  // As IgnoreRules::evaluate(), for a path in the mount.
+  IgnoreRules::Verdict evaluate(PathView path, bool is_dir, SearchBudget* budget) const;
 };
 
 }  // namespace ragfs

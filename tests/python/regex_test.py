@@ -162,6 +162,16 @@ print(json.dumps(sorted(match["file"] for match in client.grep("/m", "needle", r
 """
 
 
+CHANGED_GLOBAL_RULES = SEARCHED_FILES + """
+import os, pathlib
+pathlib.Path("~/excludes").expanduser().write_text("/anchored\\nr/space\\n/a.gl\\n**/r/other\\n")
+for directory, ignored in ((".", {"anchored"}), ("..", {"space", "other"}), ("d", {"d/a.gl", "other"})):
+    os.chdir(f"{sys.argv[1]}/{directory}")
+    found = {match["file"] for match in client.grep("/m", "needle", recursive=True)["matches"]}
+    assert {"anchored", "space", "d/a.gl", "other"} - found == ignored, (directory, found)
+"""
+
+
 def check_ignore_files(home, module):
     kept = ["anchored", "keep.ex", "keep.gl", "space", "sub.ex2", "甲.md"]
     ignored = ["a.ex", "a.md", "d/a.ex2", "d/linked", "space ", "tab", "wide", "乙.txt"]
@@ -179,6 +189,7 @@ def check_ignore_files(home, module):
         (home / ".gitconfig").write_text(config)
         found = run_python("-c", SEARCHED_FILES, home / "r", module=module, HOME=str(home), XDG_CONFIG_HOME="")
         assert json.loads(found) == sorted([*kept, extra])
+    run_python("-c", CHANGED_GLOBAL_RULES, home / "r", module=module, HOME=str(home), XDG_CONFIG_HOME="")
 
 
 def test_module_applies_the_ignore_files_of_git(tmp_path):
