@@ -45,6 +45,13 @@ TEST_F(SlowCallsTest, ReportsSlowMissesButNotHits) {
   EXPECT_EQ(reported, (std::vector<std::string>{"read /d/f ok", "read /d/none not_found"}));
 }
 
+TEST_F(SlowCallsTest, ReportsAWalkOfTheBackend) {
+  open_with(2'000'000);
+  ASSERT_TRUE(cached->grep(ctx, path_of("/d"), {.pattern = "data"}, [](GrepMatch&&) { return true; }));
+  ASSERT_FALSE(reported.empty());
+  EXPECT_EQ(reported.back(), "grep /d ok");
+}
+
 TEST_F(SlowCallsTest, ReportsNothingWithoutAThreshold) {
   open_with(0);
   EXPECT_EQ(read("/d/f"), "data");
