@@ -1,8 +1,5 @@
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 
-#include <sys/resource.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <utility>
 #include <vector>
@@ -191,10 +188,9 @@ PrefetchExecutor::Task PrefetchExecutor::take() {
   return {};
 }
 
+// The thread keeps its nice value. Threads that a task starts for other pools would inherit a higher one, and could not
+// lower it again without privileges.
 void PrefetchExecutor::run() {
-  // Affects only this thread. A failure is harmless.
-  constexpr int kNiceness = 10;
-  (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNiceness);
   CacheCounters* done = nullptr;
   while (true) {
     const Task task = next(done);

@@ -1,7 +1,7 @@
 // PrefetchExecutor: a priority queue and a byte budget, for best-effort prefetch tasks.
 //
 // If the queue is full, a new task replaces the oldest task of the lowest priority below its own, or is dropped. Each
-// task has an owner: a mount, identified by its CacheCounters. The threads run at a lower OS priority.
+// task has an owner: a mount, identified by its CacheCounters.
 //
 // Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
 // - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
