@@ -26,7 +26,7 @@ CONFLICTS = [(([F], "exact"), ([D], "tree")), (([D], "tree"), ([F], "exact")),
 
 
 class Tree:
-    """One prefix of a bucket. With a proxy, the requests of `ours` first pass through `before`."""
+    """One prefix of a bucket. With a proxy, the requests of `ours` first pass through `before`, which may reply."""
 
     def __init__(self, minio: str, stack: contextlib.ExitStack, has_proxy: bool):
         self.minio, self.stack, self.before = minio, stack, lambda _: None
@@ -36,8 +36,7 @@ class Tree:
             self.ours.write(path, b"old")
 
     def forward(self, request):
-        self.before(request)
-        return send(self.minio, request)
+        return self.before(request) or send(self.minio, request)
 
     def start(self, module, **parameters) -> Peer:
         peer = Peer({"/local": ("s3fs", {**self.parameters, **parameters})}, {"pathlock": {"lock_expire_secs": 600}},
@@ -115,23 +114,46 @@ def test_upstream_wins_if_it_locks_while_our_put_is_in_transit(tree):
     assert tree.lock_files() == []
 
 
+def test_an_optimistic_attempt_finds_a_holder_that_removes_its_tree_during_the_search(tree):
+    token, inner = f"other:{time.time_ns()}:T", "p/a/d/.path.ovlock"
+    put_objects(tree.minio, {inner: token})
+    has_missed_guard = threading.Event()
+
+    def remove_tree(request):
+        if ".exact.ovlock.d." in request.path and not has_missed_guard.is_set():
+            reply = send(tree.minio, request)
+            put_objects(tree.minio, {request.path.removeprefix("/tree/"): token})
+            send(tree.minio, Request("DELETE", f"/tree/{inner}", {}, {}))
+            has_missed_guard.set()
+            return reply
+        if request.path == f"/tree/{inner}":
+            has_missed_guard.wait(1)  # expires if the two files are read in order
+        elif is_lock(request, "DELETE"):
+            has_missed_guard.set()  # the attempt has failed
+        return None
+
+    tree.ours.stat(D)
+    tree.before = remove_tree
+    assert tree.ours.try_acquire([F], "exact") is None
+
+
 def test_a_batch_runs_each_phase_in_parallel_and_searches_once(tree):
     outer = tree.ours.acquire(D, "exact")
-    paths, sent = [f"{D}/{number}" for number in range(8)], []
+    paths, sent = [f"{D}/{number}" for number in range(8)], [[]]
     # Two possible files for each path, for D and for /local/a, and one for the mount. That exceeds `max_parallel`.
-    sizes = {"PUT": 8, "GET": 21, "DELETE": 8}
-    barriers = {method: threading.Barrier(size, timeout=TIMEOUT_S) for method, size in sizes.items()}
+    search = ["GET"] * 21
+    phases = [["GET"] * 3 + ["PUT"] * 8, search, ["GET"] * 8, ["DELETE"] * 8]
+    barriers = [threading.Barrier(len(phase), lambda: sent.append([]), TIMEOUT_S) for phase in phases]
 
     def wait_for_the_others(request):
         if "ovlock" in request.path:
-            sent.append(request.method)
-            barriers[request.method].wait()
+            sent[-1].append(request.method)
+            barriers[len(sent) - 1].wait()
 
     tree.before = wait_for_the_others
     lease = tree.ours.acquire_exact_batch(paths, 0.0, outer)
-    barriers["GET"] = threading.Barrier(8, timeout=TIMEOUT_S)
     tree.ours.release(lease)
-    assert sent == ["PUT"] * 8 + ["GET"] * (21 + 8) + ["DELETE"] * 8
+    assert [sorted(phase) for phase in sent] == [*phases, []]
 
 
 def test_an_optimistic_attempt_notices_outside_changes(tree):

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
@@ -78,6 +79,19 @@ namespace {
 constexpr size_t kFilesPerRenewalThread = 8;
 constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of another process
 
+// Returns the lock files inside the ancestors of the optimistic targets. They are read during the creation, which costs
+// no round trip. The search alone could miss a Removal, by reading its guard too early and the inner file too late.
+std::vector<std::string> files_to_read_early(const LockFileIo& io, const std::vector<LockTarget>& targets) {
+  std::set<std::string> files;
+  for (const LockTarget& target : targets) {
+    for (std::string_view dir = target.path; target.must_exist && dir != "/";) {
+      dir = parent_of_locked(dir);
+      if (io.is_shared(dir)) files.insert(directory_lock_path(dir));
+    }
+  }
+  return {files.begin(), files.end()};
+}
+
 }  // namespace
 
 FileLeaseStore::GrantKey FileLeaseStore::key_of(const LockRequest& request, const std::string& owner) {
@@ -115,7 +129,16 @@ LockOutcome FileLeaseStore::create_and_confirm(const std::vector<LockTarget>& ta
     references[i] = {*file, targets[i].tree};
     return std::nullopt;
   };
-  LockOutcome outcome = run_until_conflict(targets.size(), threads, create);
+  const std::vector<std::string> early = files_to_read_early(io_, targets);
+  const size_t steps = early.size() + targets.size();
+  LockOutcome outcome = run_until_conflict(steps, threads + std::min(early.size(), threads), [&](size_t i) {
+    if (i >= early.size()) return create(i - early.size());
+    const auto token = io_.read(early[i]);
+    if (!token) return LockOutcome(std::unexpected(token.error()));
+    if (!*token || !(*token)->tree || (*token)->owner_id() == owner) return LockOutcome();
+    return LockOutcome(LockConflict{early[i], "", true});
+  });
+  if (!early.empty() && outcome && *outcome && (*outcome)->tree) return outcome;  // found by an early read
   // Two processes that create one batch in parallel may each get a part of it. So that not both fail, the one with the
   // first file keeps trying while the other rolls back.
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
@@ -139,8 +162,8 @@ LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string&
   const bool has_guesses = !requests.empty() && requests.front().hints.is_optimistic && requests.front().is_lease();
   References references(targets.size());
   const LockOutcome outcome = run_until_conflict(has_guesses ? 2 : 1, threads, [&](size_t step) {
-    const bool creates = step == 1 || !has_guesses;  // last, so that a wrong guess hides the errors that it causes
-    return creates ? create_and_confirm(targets, owner, threads, references) : planner_.check_guesses(requests);
+    if (has_guesses && step == 0) return planner_.check_guesses(requests);  // first, to hide a wrong guess's errors
+    return create_and_confirm(targets, owner, threads, references);
   });
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
@@ -245,8 +268,7 @@ void FileLeaseStore::stop_renewing(const Requests& requests, const std::string& 
 Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
   const LockTarget target{.path = path};
   const auto found = io_.find_at_or_above({&target, 1}, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
-  if (!found) return std::unexpected(found.error());
-  return found->has_value();
+  return found ? Result<bool>(found->has_value()) : std::unexpected(found.error());
 }
 
 // --- renewal ---

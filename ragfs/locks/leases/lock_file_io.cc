@@ -300,7 +300,11 @@ bool LockFileIo::remove_if_stale(const std::string& file) {
 Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const {
   const auto location = locate(file);
   if (!location) return std::nullopt;
-  const auto content = location->backend->read(Context(), location->within(), 0, 0);
+  const PathView path = location->within();
+  // On S3, read() would need a second request to tell a missing file from a directory.
+  const Result<Bytes> content = location->backend->traits().object_store
+                                    ? location->backend->read_many(Context(), {&path, 1}).front()
+                                    : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
   auto token = parse_lock_token(content ? content->view() : "");
   if (!token) return std::nullopt;
