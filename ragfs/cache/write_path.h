@@ -39,6 +39,7 @@ class WritePath {
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size);
   FlaggedResult<void> touch(const Context& ctx, PathView path);
+  FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns);
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode);
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to);
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);

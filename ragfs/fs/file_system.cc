@@ -113,6 +113,10 @@ FlaggedResult<void> ensure_directories(PathView dir, const DirectoryCalls& calls
   return result;
 }
 
+FlaggedResult<void> FileSystem::set_mtime(const Context& /*ctx*/, PathView path, int64_t /*mtime_ns*/) {
+  return fail(ErrorCode::not_supported, fmt::format("{}: {} cannot set a time", path.text(), traits().type));
+}
+
 Result<void> FileSystem::sync(const Context& ctx, PathView path) {
   if (const Result<FileInfo> info = stat(ctx, path); !info) return std::unexpected(info.error());
   return check_always_synced(traits(), path);
