@@ -12,6 +12,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands/commands.h"
+#include "ragfs/cli/mount/mount_command.h"
 #include "ragfs/cli/options/admin_options.h"
 #include "ragfs/cli/options/storage_options.h"
 #include "ragfs/cli/options/url.h"
@@ -54,6 +55,7 @@ class CommandLine {
     add_transfer_commands(session_, [this](auto... arguments) { return add_command(app_, std::move(arguments)...); });
     add_admin_commands(app_, session_, std::bind_front(&CommandLine::add_command, this));
     add_config_commands();
+    add_mount_command(session_, [this](auto... arguments) { return add_command(app_, std::move(arguments)...); });
     add_other_commands();
     finalize_options(app_);
   }
@@ -385,10 +387,10 @@ std::string ignored_global_option(const CLI::App& app) {
   const auto is_one_of = [&](std::initializer_list<std::string_view> names) {
     return std::ranges::count(names, command) > 0;
   };
-  if (app.count("--timeout") > 0 && command == "serve") return "--timeout";
+  if (app.count("--timeout") > 0 && is_one_of({"serve", "mount"})) return "--timeout";
   if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats"})) return "--durability";
   const bool supports_bypass =
-      !is_one_of({"serve", "tour", "cache", "disk", "stats", "config", "version", "completion"});
+      !is_one_of({"serve", "mount", "tour", "cache", "disk", "stats", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
@@ -472,7 +474,7 @@ int run_program(int argc, char** argv) {
     Session session(console, argc > 0 ? argv[0] : "ragfs");
     std::vector<std::string> arguments(argv + 1, argv + argc);
     erase_passwords(argc, argv);
-    code = run_command_line(session, std::move(arguments));
+    code = run_command_line(session, translate_fstab_arguments(std::move(arguments)));
   } catch (const std::bad_alloc&) {
     code = console.report("start", ErrorCode::full, "not enough memory");
   } catch (const std::exception& e) {

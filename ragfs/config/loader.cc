@@ -18,6 +18,7 @@ Result<Config> parse_ov_conf(std::string_view text, const std::string& file, con
   if (!conf) return std::unexpected(conf.error());
   auto settings = translate_ov_conf(*conf, OvScope::command);
   if (!settings) return fail(ErrorCode::config, settings.error().message);
+  settings->config.is_ov_conf = true;
   for (std::string& warning : ov_conf_warnings(*conf)) settings->config.warnings.push_back(std::move(warning));
   if (complete) complete(settings->config);
   return std::move(settings->config);

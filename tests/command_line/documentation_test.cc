@@ -88,6 +88,7 @@ class CommandJson : public CommandLineTest {
 };
 
 // Sample arguments for each command. tests/http checks the JSON of `serve` and of `disk`, which needs a server.
+// tests/fuse checks that of `mount`.
 const std::map<std::string, std::string>& sample_arguments() {
   static const std::map<std::string, std::string> all = {
       {"ls", "/d"},
@@ -117,10 +118,12 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"disk list", ""},
       {"disk drain", ""},
       {"disk attach", ""},
+      {"backup verify", ""},
       {"config check", ""},
       {"config show", ""},
       {"config schema", ""},
       {"config keys", ""},
+      {"mount", ""},
       {"serve", ""},
       {"doctor", ""},
       {"tour", ""},
@@ -136,7 +139,8 @@ TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
   const TempDir outside;
   EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), sample_arguments().size());
   for (const std::string& name : names) {
-    if (name == "serve" || name.starts_with("disk ")) continue;
+    if (name == "serve" || name == "mount" || name.starts_with("disk ")) continue;
+    if (name == "backup verify") continue;  // see tests/mirror
     const auto arguments = sample_arguments().find(name);
     ASSERT_NE(arguments, sample_arguments().end()) << name << " has no example in this test";
     std::filesystem::remove_all(dir_.file("new"));

@@ -49,6 +49,7 @@ const std::vector<CommandShape>& shapes() {
       {{"config", "check"}, {}, 1},
       {{"config", "schema"}, {}, 0},
       {{"config", "keys"}, {}, 0},
+      {{"mount"}, {"/new"}, 1},
       {{"serve"}, {}, 0},
       {{"config", "show"}, {}, 0},
       {{"doctor"}, {}, 0},

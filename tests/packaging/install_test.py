@@ -11,7 +11,7 @@ import pytest
 
 from support import BUILD, ROOT
 
-FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "git"]
+FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "git", "fuse"]
 MEMFS = {"path": "/", "type": "memfs"}
 
 # No provider name selects the example plugin. This wrapper ignores its options so that it can replace another plugin.
@@ -98,6 +98,7 @@ def test_installed_build_works(tmp_path):
         libraries = run("ldd", binary).replace(str(installed.prefix), "")
         for forbidden in ("not found", str(BUILD), "build/venv"):
             assert forbidden not in libraries, binary
+        assert binary == installed.program or "libfuse" not in libraries, binary
     assert not re.search("ragfs::stress::|ScriptedProvider", run("nm", "-C", installed.program))
     assert run(installed.program, "version") == run(BUILD / "ragfs", "version")
     assert "hello" in run(installed.program, "-c", installed.config(), "shell", stdin="write /a hello\ncat /a\n")
@@ -128,6 +129,7 @@ def check_minimal_program(installed):
         config = installed.config(**settings)
         for command in (["config", "check"], ["doctor"], ["ls"]):
             assert f"RAGFS_WITH_{option}" in run(installed.program, "-c", config, *command, code=3)
+    assert "RAGFS_WITH_FUSE" in run(installed.program, "-c", installed.config(), "mount", installed.folder, code=9)
     assert "RAGFS_WITH_SERVER" in run(installed.program, "-c", installed.config(), "serve", code=9)
 
     # SQLite works, and a second process reads from the cache disk without io_uring.
@@ -176,12 +178,13 @@ def test_build_without_optional_features(tmp_path):
     run("cmake", "--install", build, "--prefix", site, "--component", "python")
     # The optional libraries are installed on this machine, so check that their headers were not used.
     headers = run("ninja", "-C", build, "-t", "deps")
-    assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|git2)\S*", headers)
+    assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|git2|fuse3/)\S*", headers)
     shutil.rmtree(build)
 
     [module] = set(site.iterdir()) - {site / "ragfs_asyncio"}
     for binary in [*installed.binaries(), module]:
-        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost)|not found", run("ldd", binary)), binary
+        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost|fuse)|not found",
+                              run("ldd", binary)), binary
     check_minimal_program(installed)
     check_minimal_module(installed, site)
     installed.check_plugin_host()

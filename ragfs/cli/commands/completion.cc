@@ -123,6 +123,7 @@ _ragfs() {{
     mapfile -t COMPREPLY < <(compgen -W "$flags {1}" -- "$word")
     return
   fi
+  if [ "$command" = mount ]; then mapfile -t COMPREPLY < <(compgen -d -- "$word"); return; fi
   if [ "$command" = check ]; then mapfile -t COMPREPLY < <(compgen -f -- "$word"); return; fi
   mapfile -t COMPREPLY < <(ragfs "${{where[@]}}" complete-paths "${{word//\\/}}" 2>/dev/null |
     while IFS= read -r name; do printf '%q\n' "$name"; done)

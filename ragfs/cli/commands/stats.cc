@@ -99,6 +99,10 @@ void print_summary(Console& console, const Json& summary) {
                              format_quantity(number("objects"), "object", "objects"),
                              tier.at("kind") == "disk" ? fmt::format(" ({}, {})", text("name"), text("state")) : ""));
   }
+  if (!summary.contains("fuse")) return;
+  for (const auto& series : summary.at("fuse").items()) {
+    console.line(fmt::format("fuse        {} {}", console.name(series.key()), series.value().get<uint64_t>()));
+  }
 }
 
 // Prints one row for each target and interval.
@@ -191,7 +195,9 @@ ExitCode run_stats(Session& session, const StatsOptions& options) {
   command.call = [](const AdminTarget& target, const Json& arguments, Deadline deadline) -> Result<Json> {
     const Result<Json> status = target.call("status", arguments, deadline);
     if (!status) return status;
-    return summarize_status(Json(), *status);
+    Json summary = summarize_status(Json(), *status);
+    if (status->contains("fuse")) summary["fuse"] = status->at("fuse");
+    return summary;
   };
   return run_admin_command(session, command, Json::object());
 }

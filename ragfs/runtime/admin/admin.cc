@@ -25,6 +25,7 @@ struct AdminCall {
   const Json& arguments;
   const Context& ctx;
   HostDetails details;
+  const FuseReports& fuse;
 
   CacheLayer& cache() const { return *instance.cache(); }  // Admin::call() has checked it
 
@@ -61,7 +62,9 @@ Result<Json> reply_if_done(const Result<void>& done, std::string_view message) {
 
 Result<Json> admin_health(const AdminCall& call) {
   const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kHealthWaitMs));
-  return Json{{"components", components_json(call.instance.health().check_now(until))}};
+  HealthReport report = call.instance.health().check_now(until);
+  if (call.fuse.health) report.components.push_back(call.fuse.health());
+  return Json{{"components", components_json(report)}};
 }
 
 Result<Json> admin_stats(const AdminCall& call) {
@@ -257,8 +260,11 @@ const AdminOperation* find_operation(std::string_view name) {
 
 }  // namespace
 
-Admin::Admin(Instance& instance, const LatencyHistogram* request_latency)
-    : instance_(instance), request_latency_(request_latency), started_ns_(Clock::system().monotonic_ns()) {}
+Admin::Admin(Instance& instance, const LatencyHistogram* request_latency, FuseReports fuse)
+    : instance_(instance),
+      request_latency_(request_latency),
+      fuse_(std::move(fuse)),
+      started_ns_(Clock::system().monotonic_ns()) {}
 
 bool Admin::is_query(std::string_view operation) {
   const AdminOperation* const found = find_operation(operation);
@@ -269,7 +275,10 @@ bool Admin::is_query(std::string_view operation) {
 Result<Json> Admin::call(std::string_view operation, const Json& arguments, const Context& ctx,
                          HostDetails details) const {
   if (operation == "status") {
-    return status_json(instance_, (Clock::system().monotonic_ns() - started_ns_) / kNsPerMs, request_latency_, details);
+    const int64_t uptime_ms = (Clock::system().monotonic_ns() - started_ns_) / kNsPerMs;
+    Json status = status_json(instance_, uptime_ms, request_latency_, details);
+    if (fuse_.metrics) status["fuse"] = fuse_.metrics();
+    return status;
   }
   const AdminOperation* const found = find_operation(operation);
   if (found == nullptr) {
@@ -284,7 +293,7 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
     return fail_client_safe(ErrorCode::unavailable,
                             "the cache provider of this process could not be started; run `ragfs doctor`");
   }
-  return found->run({instance_, arguments, ctx, details});
+  return found->run({instance_, arguments, ctx, details, fuse_});
 }
 
 Error error_from_reply(std::string_view kind, std::string_view text) {

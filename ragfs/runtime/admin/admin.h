@@ -8,6 +8,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <string_view>
 
@@ -15,6 +16,7 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/json/json.h"
+#include "ragfs/runtime/health/health_report.h"
 
 namespace ragfs {
 
@@ -23,14 +25,20 @@ class Instance;
 // Whether a result may contain host paths and server addresses.
 enum class HostDetails : uint8_t { shown, hidden };
 
+// The state of the process's FUSE mount. Both functions are empty if it has none.
+struct FuseReports {
+  std::function<ComponentHealth()> health;  // one more component of "health"
+  std::function<Json()> metrics;            // the member "fuse" of "status"
+};
+
 class Admin {
  public:
   // The largest `limit` of "cache/top".
   static constexpr int64_t kMaxHotKeys = 10'000;
 
   // `request_latency` measures the requests of a server. Without it, "status" reports the latency of the calls to the
-  // mounts. Both arguments must outlive this object.
-  explicit Admin(Instance& instance, const LatencyHistogram* request_latency = nullptr);
+  // mounts. It and `instance` must outlive this object.
+  explicit Admin(Instance& instance, const LatencyHistogram* request_latency = nullptr, FuseReports fuse = {});
 
   Instance& instance() const { return instance_; }
 
@@ -46,6 +54,7 @@ class Admin {
  private:
   Instance& instance_;
   const LatencyHistogram* const request_latency_;
+  const FuseReports fuse_;
   const int64_t started_ns_;  // monotonic
 };
 
