@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [servers] [venv] [prometheus]     (default: all)
+#   scripts/install_test_tools.sh [servers] [venv] [prometheus] [cargo] [rclone]     (default: the first three)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
+#   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
+#   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly SERVERS=(actionlint=1.7.12 minio-server=2025.01.20 seaweedfs=4.18 valkey-server=9.1.0)
+readonly CRATES=(fsx@0.3.2 pjdfstest@0.2.2)
 readonly PYTHON=/usr/bin/python3
 
 die() {
@@ -20,17 +23,22 @@ die() {
 # Each marker file is written last, so an interrupted installation starts over.
 up_to_date() { [[ -f $1 && $(<"$1") == "$2" ]]; }
 
-install_servers() {
-  local marker=build/servers/packages.txt conda
-  up_to_date "$marker" "${SERVERS[*]}" && return
+# install_from_conda FOLDER PACKAGE...
+install_from_conda() {
+  local folder=$1 marker=$1/packages.txt conda
+  shift
+  up_to_date "$marker" "$*" && return
   conda=$(type -P micromamba || type -P mamba || type -P conda) ||
-    die "cannot install ${SERVERS[*]} from conda-forge: micromamba, mamba or conda must be on the PATH." \
+    die "cannot install $* from conda-forge: micromamba, mamba or conda must be on the PATH." \
       "Install one of them and run this command again."
-  echo "Installing ${SERVERS[*]} from conda-forge into build/servers"
-  rm -rf build/servers
-  "$conda" create --yes --quiet --prefix "$PWD/build/servers" --override-channels --channel conda-forge "${SERVERS[@]}"
-  echo "${SERVERS[*]}" >"$marker"
+  echo "Installing $* from conda-forge into $folder"
+  rm -rf "$folder"
+  "$conda" create --yes --quiet --prefix "$PWD/$folder" --override-channels --channel conda-forge "$@"
+  echo "$*" >"$marker"
 }
+
+install_servers() { install_from_conda build/servers "${SERVERS[@]}"; }
+install_rclone() { install_from_conda build/rclone rclone=1.73; }
 
 install_venv() {
   local marker=build/venv/requirements.sha256 digest
@@ -60,13 +68,24 @@ install_prometheus() {
   echo "${packages[*]}" >"$marker"
 }
 
+# A debug build compiles several times faster, and these programs mostly wait for the file system.
+install_cargo() {
+  local marker=build/cargo/packages.txt
+  up_to_date "$marker" "${CRATES[*]}" && return
+  type -P cargo >/dev/null || die "cannot install ${CRATES[*]}: cargo must be on the PATH. Install Rust 1.85 or later."
+  echo "Compiling ${CRATES[*]} into build/cargo"
+  CARGO_PROFILE_DEV_DEBUG=0 cargo install --quiet --locked --debug --jobs "$(bash scripts/build_jobs.sh)" \
+    --root build/cargo "${CRATES[@]}"
+  echo "${CRATES[*]}" >"$marker"
+}
+
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
 (($#)) || set -- servers venv prometheus
 for part in "$@"; do
   case $part in
-    servers | venv | prometheus) "install_$part" ;;
-    *) die "unknown argument '$part'; expected 'servers', 'venv' or 'prometheus'" ;;
+    servers | venv | prometheus | cargo | rclone) "install_$part" ;;
+    *) die "unknown argument '$part'; expected 'servers', 'venv', 'prometheus', 'cargo' or 'rclone'" ;;
   esac
 done

@@ -26,6 +26,7 @@ examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
   ./test '^store$'       tests with the label "store"
   ./test upstream        OpenViking's own tests on both modules, and its real server on ours
+  ./test fuse            `ragfs mount` under git, fsx, pjdfstest and others; needs root, /dev/fuse and cargo
   ./test --full asan     one part
   ./test tsan flights    matching tests of one part, at normal length
   ./test --list redis    names only
@@ -113,6 +114,8 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     try:
         run_script("install_packages", "integration", *levels)
         run_script("install_test_tools")
+        if any("cargo" in test["labels"] for test in tests):
+            run_script("install_test_tools", "cargo")
     except subprocess.CalledProcessError:
         if not options.pattern.pattern:
             raise

@@ -1,0 +1,46 @@
+"""Fixtures for `ragfs mount`. A test that mounts needs /dev/fuse, and must have the marker `full`."""
+
+import contextlib
+import itertools
+import os
+
+import pytest
+
+from fuse_mount import Mount
+from s3_servers import KEY, SECRET
+
+
+@pytest.fixture
+def s3_root(minio, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("AWS_") and name != "AWS_EC2_METADATA_DISABLED"]:
+        monkeypatch.delenv(name)
+    for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
+        monkeypatch.setenv(f"AWS_{name}", value)
+    return "s3://tree/prefix"
+
+
+@pytest.fixture
+def sqlite_root(tmp_path):
+    return f"sqlite:{tmp_path}/tree.db"
+
+
+@pytest.fixture
+def local_root(tmp_path):
+    (tmp_path / "local").mkdir()
+    return str(tmp_path / "local")
+
+
+@pytest.fixture(params=["s3", "sqlite"])
+def root(request):
+    """An empty tree, as a value of --root. For other backends, parametrize it indirectly, such as with "local"."""
+    return request.getfixturevalue(f"{request.param}_root")
+
+
+@pytest.fixture
+def mount(request, tmp_path):
+    """A function mount(tree, *options, prefix=(), env=None) that returns a running Mount at a new directory."""
+    for name in {"root", "s3_root", "minio", "redis"}.intersection(request.fixturenames):
+        request.getfixturevalue(name)  # so that the servers stop after the mounts
+    paths = (tmp_path / f"mount{number}" for number in itertools.count())
+    with contextlib.ExitStack() as stack:
+        yield lambda tree, *options, **settings: stack.enter_context(Mount(tree, next(paths), options, **settings))

@@ -1,0 +1,95 @@
+"""The workload and the oracle of tests/multi_writer, through two mounts of one tree."""
+
+import contextlib
+import functools
+import itertools
+import json
+import os
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+import history
+from fuse_mount import TIMEOUT_S, Mount
+from hosts import Host
+from nodes import wait_for
+from support import FULL, stress_seed
+from workload import FILES, Workload
+
+pytestmark = [pytest.mark.full, pytest.mark.serial]
+
+MUTATIONS = 2000 if FULL else 80  # of each mount
+
+
+class PosixClient:
+    """The methods of the Python module that a Workload calls."""
+
+    stat, mv = staticmethod(os.stat), staticmethod(os.rename)
+
+    def read(self, path: str) -> bytes:
+        # As on a local disk, a file is empty between a writer's open() and its write().
+        deadline = time.monotonic() + TIMEOUT_S
+        while not (data := Path(path).read_bytes()):
+            assert time.monotonic() < deadline, f"{path} stays empty"
+        return data
+
+    def ls(self, path: str) -> list[dict]:
+        return [{"name": name} for name in os.listdir(path)]
+
+    def write(self, path: str, data: bytes) -> None:
+        if not Path(path).parent.exists():
+            Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Path(path).write_bytes(data)
+
+    def rm(self, path: str, recursive: bool) -> None:
+        (shutil.rmtree if recursive else os.unlink)(path)
+
+
+def s3_config(folder: Path, redis_url: str) -> Path:
+    """Each host caches in its own memory. The environment has the endpoint and the credentials."""
+    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
+            "cache": {"provider": "embedded", "coordination": {"redis": {"endpoints": [redis_url]}}}}
+    (folder / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    return folder / "ragfs.yaml"
+
+
+def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
+    """S3 is mounted on two hosts, which share a Redis. SQLite can be shared only within one host."""
+    is_s3, seed = root.startswith("s3:"), stress_seed(1)
+    tree = ["-c", s3_config(tmp_path, redis.url)] if is_s3 else root
+    histories = [tmp_path / f"history{slot}" for slot in range(3)]
+    with contextlib.ExitStack() as stack:
+
+        def start(slot: int, host: Host) -> tuple[Mount, Workload]:
+            mount = host.call(Mount(tree, tmp_path / f"mount{slot}", env=host.variables).__enter__)
+            stack.callback(host.call, mount.__exit__)
+            workload = Workload(PosixClient(), str(mount.path), slot, histories[slot], seed * 100 + slot)
+            workload.values = itertools.count((slot + 1) << 32)
+            return mount, workload
+
+        first = stack.enter_context(Host())
+        hosts = [first, stack.enter_context(Host()) if is_s3 else first]
+        mounts, workloads = zip(*itertools.starmap(start, enumerate(hosts)))
+        first.call(workloads[0].populate)
+        for host, workload in zip(hosts, workloads):
+            workload.set_hurried(True)
+            host.call(workload.start)  # its threads inherit the host's mounts
+            stack.callback(workload.stop)
+        wait_for(lambda: all(workload.writes >= MUTATIONS or workload.errors for workload in workloads),
+                 lambda: [workload.progress() for workload in workloads], timeout_s=3 * MUTATIONS)
+        for workload in workloads:
+            workload.stop()
+        for host, workload in zip(hosts, workloads):
+            assert not workload.errors
+            host.call(workload.read_all)
+        assert mounts[0].stop() == 0
+        hit_ratio = hosts[1].call(mounts[1].json, "stats")["hit_ratio"]
+        uncached, checker = start(2, first)
+        first.call(uncached.ragfs, "cache", "off")
+        first.call(checker.read_all)
+    stale = history.stale_reads([functools.partial(history.load, file) for file in histories])
+    print([workload.progress() for workload in workloads], f"hit ratio {hit_ratio:.3f}")
+    assert not [(index, history.KIND_NAMES[event.kind], FILES[event.file], age_ns) for index, event, age_ns in stale]
+    assert hit_ratio > 0.5
