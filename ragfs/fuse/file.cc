@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -29,6 +30,12 @@ Result<void> append_or_create(Tree& tree, const Context& ctx, PathView path, std
     if (!lost_race || ctx.deadline.expired()) return drop_value(written);
     OneShotEvent().wait_until(Deadline::in_ns(backoff.next_ns()));
   }
+}
+
+// The kernel splits a write after its first page, if it covers only a part of that page and the rest is not cached.
+bool may_be_split(uint64_t offset, uint64_t size) {
+  const auto page_bytes = static_cast<uint64_t>(::getpagesize());
+  return size < page_bytes && (offset + size) % page_bytes == 0;
 }
 
 }  // namespace
@@ -136,8 +143,9 @@ void File::on_changed(Change change) {
   update_status();
 }
 
-Result<void> File::write(PathView path, uint64_t offset, std::string_view data, Change change) {
+Result<void> File::write(PathView path, uint64_t offset, std::string_view data, Change change, pid_t thread) {
   const bool appends = change == Change::append;
+  partial_appender_ = appends && may_be_split(offset, data.size()) ? std::optional(thread) : std::nullopt;
   if ((appends ? contents_.size() : offset) + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
   Result<void> written = appends ? contents_.append(path, data) : contents_.write(path, offset, data);
   if (!written) {
@@ -222,6 +230,7 @@ void File::preserve(PathView path) {
 Result<void> File::flush_remaining(PathView path) { return has_failed_ ? Result<void>() : flush(path); }
 
 Result<void> File::flush(PathView path) {
+  partial_appender_.reset();
   if (is_unlinked_) return {};
   if (change_ == Change::none) return store_pending_attributes(path);
   Result<void> uploaded = upload(path);
@@ -259,7 +268,8 @@ void File::keep_unsaved(PathView path, const Error& error) {
 
 Result<void> File::upload(PathView path) {
   if (change_ == Change::replace) return upload_whole(path, WriteFlag::create);
-  if (!is_stored_) {
+  // If another host was first to create the file, a part of the contents may have been appended already.
+  if (!is_stored_ && (change_ == Change::edit || appended_bytes_ == contents_.size())) {
     Result<void> created = upload_whole(path, WriteFlag::create_new);
     if (!failed_with(created, ErrorCode::already_exists)) return created;
     is_outdated_ = true;

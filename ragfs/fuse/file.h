@@ -62,8 +62,10 @@ class File {
   void close(PathView path, Change descriptor);
 
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const { return contents_.read(path, offset, size); }
-  // An append ignores `offset`.
-  Result<void> write(PathView path, uint64_t offset, std::string_view data, Change change);
+  // An append goes to the end, whatever the `offset`. `thread` has called write(2).
+  Result<void> write(PathView path, uint64_t offset, std::string_view data, Change change, pid_t thread);
+  // Whether the last append may be only the first part of a write(2) that another thread than `thread` is making.
+  bool may_have_partial_append(pid_t thread) const { return partial_appender_ && *partial_appender_ != thread; }
   Result<void> resize(PathView path, uint64_t size, Change change);
   // These two do nothing if the backend cannot store the value. An empty time means now.
   Result<void> set_mode(PathView path, uint32_t mode);
@@ -111,6 +113,7 @@ class File {
 
   Change change_ = Change::none;
   uint64_t appended_bytes_ = 0;  // at the end of the contents, and not yet uploaded
+  std::optional<pid_t> partial_appender_;
   bool is_mode_pending_ = false;
   std::optional<int64_t> pending_mtime_ns_;
   bool has_failed_ = false;  // an upload has failed, and nothing has changed since

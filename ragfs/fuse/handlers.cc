@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/timespec.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/libfuse.h"
@@ -231,15 +232,30 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
   if (!node) return reply_error(request, node.error());
   const bool is_mapped = file->writepage != 0;
   const Change change = !is_mapped && (file->flags & O_APPEND) != 0 ? Change::append : descriptor_of(file);
-  const Result<void> written = node->file->write(node->path, static_cast<uint64_t>(offset), {data, size}, change);
+  const Result<void> written =
+      node->file->write(node->path, static_cast<uint64_t>(offset), {data, size}, change, fuse_req_ctx(request)->pid);
   node->held.release();
   if (!written && is_mapped) parts.monitor.on_lost_write(node->path, written.error());  // there may be no msync()
   if (!written) return reply_error(request, written.error());
   fuse_reply_write(request, size);
 }
 
-Result<void> flush_node(MountParts& parts, NodeId id, bool syncs) {
-  const Result<LockedNode> node = parts.resolver.lock(id);
+// If half of an append were uploaded, another host could append in the middle of it. The wait for the second half is
+// bounded, because an append that happens to end at a page boundary has none.
+Result<LockedNode> lock_between_appends(MountParts& parts, NodeId id, pid_t thread) {
+  constexpr int kMaxWaitMs = 1'000;
+  for (int waited_ms = 0;; ++waited_ms) {
+    Result<LockedNode> node = parts.resolver.lock(id);
+    if (!node || !node->file || !node->file->may_have_partial_append(thread) || waited_ms == kMaxWaitMs) return node;
+    node->held.release();
+    parts.loop.before_blocking();
+    OneShotEvent().wait_until(Deadline::in_ms(1));
+  }
+}
+
+Result<void> flush_node(fuse_req_t request, NodeId id, bool syncs) {
+  MountParts& parts = parts_of(request);
+  const Result<LockedNode> node = lock_between_appends(parts, id, fuse_req_ctx(request)->pid);
   if (!node) return std::unexpected(node.error());
   Result<void> done = node->file ? node->file->flush(node->path) : Result<void>();
   if (!done || !syncs || node->is_unlinked || parts.tree.traits(node->path).durability == Durability::sync) return done;
@@ -249,11 +265,11 @@ Result<void> flush_node(MountParts& parts, NodeId id, bool syncs) {
 
 void on_flush(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   if (descriptor_of(file) == Change::none) return reply_status(request, {});  // Linux before 5.16 ignores noflush
-  reply_status(request, flush_node(parts_of(request), id, /*syncs=*/false));
+  reply_status(request, flush_node(request, id, /*syncs=*/false));
 }
 
 void on_fsync(fuse_req_t request, fuse_ino_t id, int /*data_only*/, fuse_file_info* /*file*/) {
-  reply_status(request, flush_node(parts_of(request), id, /*syncs=*/true));
+  reply_status(request, flush_node(request, id, /*syncs=*/true));
 }
 
 void on_release(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
@@ -335,6 +351,8 @@ void on_releasedir(fuse_req_t request, fuse_ino_t /*id*/, fuse_file_info* direct
 void on_init(void* /*parts*/, fuse_conn_info* connection) {
   // An upload changes the time of a file, but not its data.
   connection->want &= ~static_cast<unsigned>(FUSE_CAP_AUTO_INVAL_DATA);
+  // The parts of an append with O_DIRECT must arrive in order.
+  connection->want &= ~static_cast<unsigned>(FUSE_CAP_ASYNC_DIO);
   connection->max_write = kMaxWriteBytes;
   connection->max_background = RequestLoop::kMaxThreads / 2;
 }

@@ -88,6 +88,8 @@ void NodeTable::erase_path(const Node& node) {
 void NodeTable::unlink_nodes(PathView path) {
   for (const NodeId id : ids_within(path)) {
     Node& node = slots_.at(id).node;
+    // The directory was empty, so another host has moved or removed this file. Its changes must not vanish silently.
+    if (node.file && node.file->is_open() && node.path.view() != path) continue;
     erase_path(node);
     unstored_.erase(id);
     node.is_unlinked = true;
