@@ -457,10 +457,12 @@ size_t MemoryTier::take_victims(EvictionPool pool, const EvictionScope& scope, u
   // A scan that finds no victim moves pinned entries, and those of other owners, to the head of the main queue. The
   // next scans start behind them, so the amortized cost per put is small.
   const size_t max_shards = scope.key.empty() ? shards_.size() : kMaxShardsTried;
+  // An owner may have no blocks at all. Each of its puts then repeats this search in vain, so it must be short.
+  const size_t max_scans = pool == EvictionPool::blocks && !scope.key.empty() ? 2 : kMaxScans;
   for (size_t tries = 0; count == 0 && tries < max_shards; ++tries) {
     const uint64_t shard = next_shard();
-    for (size_t scans = 0; count == 0 && scans < kMaxScans; ++scans) {
-      count = evict(shard, scans < kMaxScans / 2 ? S3Fifo::Effort::main : S3Fifo::Effort::any);
+    for (size_t scans = 0; count == 0 && scans < max_scans; ++scans) {
+      count = evict(shard, scans < max_scans / 2 ? S3Fifo::Effort::main : S3Fifo::Effort::any);
     }
   }
   return count;

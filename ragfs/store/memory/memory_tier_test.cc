@@ -201,6 +201,21 @@ TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
   EXPECT_GT(tier->stats().share_evictions, 50'000U);
 }
 
+TEST(MemoryTier, OwnerAboveItsShareSkipsTheBlocksOfOthersQuickly) {
+  static uint64_t examined_keys;
+  const auto counting_owner = [](std::string_view key) {
+    ++examined_keys;
+    return owner_before_colon(key);
+  };
+  auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = counting_owner, .owner_share_percent = 50});
+  const std::string value(32 << 10, 'v');
+  for (int i = 0; i < 128; ++i) ASSERT_TRUE(put(*tier, fmt::format("large:f-{}", i), value));
+  examined_keys = 0;
+  for (int i = 0; i < 500; ++i) ASSERT_TRUE(put(*tier, fmt::format("greedy:{}", i), value));
+  EXPECT_LT(examined_keys, 5'000 * tier->stats().share_evictions);
+  for (int i = 0; i < 128; ++i) EXPECT_TRUE(get(*tier, fmt::format("large:f-{}", i))) << i;
+}
+
 TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
   auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = owner_before_colon, .owner_share_percent = 100});
   const std::string value(1000, 'v');
