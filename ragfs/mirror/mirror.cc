@@ -34,7 +34,7 @@ Mirror::~Mirror() {
   copier_.stop();
 }
 
-Result<void> Mirror::check_encryption(Deadline deadline) {
+Result<void> Mirror::check_storage(Deadline deadline) {
   const InterruptScope until_deadline([&] { return deadline.expired(); });
   const auto opened = backup_.open({.deadline = deadline}, /*initialize=*/false);
   if (opened || opened.error().code != ErrorCode::invalid_data) return {};
@@ -118,7 +118,10 @@ Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) 
     std::optional<BackupProblem> problem;
     if (item.state == PathState::missing) problem = BackupProblem::missing;
     if (item.state == PathState::different) problem = BackupProblem::different;
-    if (item.state == PathState::extra && record->owns_subtree(item.path)) problem = BackupProblem::surplus;
+    if (item.state == PathState::extra &&
+        (record->owns(item.path) || trees->has_copies(*record, item.path).value_or(true))) {
+      problem = BackupProblem::surplus;
+    }
     if (item.state == PathState::unreadable && readable) readable = std::unexpected(*item.error);
     if (problem && sinks.on_problem) sinks.on_problem(item.path, *problem);
     if (item.source != nullptr && !item.source->is_dir() && sinks.on_file) sinks.on_file(item.source->size);

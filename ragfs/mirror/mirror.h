@@ -30,8 +30,8 @@ class Mirror {
          std::shared_ptr<Log> log);
   ~Mirror();
 
-  // Errors: config if the backup responds by `deadline`, and is encrypted differently than configured.
-  Result<void> check_encryption(Deadline deadline);
+  // Errors: config if the backup responds by `deadline`, and overlaps the primary or has other encryption.
+  Result<void> check_storage(Deadline deadline);
   // Begins a comparison. The backup counts as lagging until that has succeeded.
   void start();
   // Queues a path after it has changed in the primary. Never waits for I/O.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <set>
 #include <utility>
 
@@ -32,8 +33,8 @@ Result<void> Ownership::accept_primary(OwnershipRecord& record) const {
   if (!id) return std::unexpected(id.error());
   if (*id == record.primary_id()) return {};
   const auto check_restored = [&](const ComparedPath& item) -> Result<void> {
-    if (item.state == PathState::equal || item.state == PathState::missing || !record.owns(item.path)) return {};
-    const Result<bool> is_loss = trees_.has_files(trees_.target, item.path);
+    if (item.state == PathState::equal || item.state == PathState::missing) return {};
+    const Result<bool> is_loss = trees_.has_copies(record, item.path);
     if (!is_loss) return std::unexpected(is_loss.error());
     return *is_loss ? reject_primary(kOtherPrimary) : Result<void>();
   };
@@ -72,47 +73,77 @@ Result<void> Ownership::claim_existing(OwnershipRecord& record, PathView root) c
   }
   const Result<bool> is_taken_over = trees_.primary.was_copied_by_upstream(ctx, root, trees_.backup.options().name);
   if (!is_taken_over) return std::unexpected(is_taken_over.error());
-  record.set_owned(root, true);
-  if (*is_taken_over) return {};
-  return trees_.compare(root, /*read_all=*/false, [&](const ComparedPath& item) {
+  const auto check_copy = [&](const ComparedPath& item) -> Result<void> {
     const bool is_overwritten = force_ && item.state == PathState::different && item.target->kind == item.source->kind;
-    if (item.state != PathState::equal && item.state != PathState::missing && !is_overwritten) {
-      record.set_owned(item.path, false);
+    if (item.state == PathState::equal || item.state == PathState::missing || is_overwritten) return {};
+    return fail_at(ErrorCode::already_exists, item.path);
+  };
+  Result<void> compared = *is_taken_over ? Result<void>() : trees_.compare(root, /*read_all=*/false, check_copy);
+  if (compared) record.set_owned(root, true);
+  if (compared || compared.error().code != ErrorCode::already_exists) return compared;
+  record.set_shared(root);
+  return claim_entries(record, root);
+}
+
+void Ownership::claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const {
+  std::set<PathView> unowned;
+  for (const PathView path : paths) {
+    if (!record.owns(path)) unowned.insert(record.boundary(path));
+  }
+  if (unowned.empty()) return;
+  const std::vector<PathView> roots(unowned.begin(), unowned.end());
+  const std::vector<Result<FileInfo>> originals = trees_.source.fs().stat_many(trees_.ctx, roots);
+  const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, roots);
+  // A path that fails here stays unowned. Copying it then fails, which does not hold up the others.
+  for (size_t i = 0; i < roots.size(); ++i) {
+    if (!originals[i]) continue;
+    if (!copies[i]) {
+      if (is_absence(copies[i].error().code)) record.set_owned(roots[i], true);
+    } else if (record.is_shared(roots[i])) {
+      (void)claim_entries(record, roots[i]);
+    } else {
+      (void)claim_existing(record, roots[i]);
     }
+  }
+}
+
+Result<void> Ownership::claim_entries(OwnershipRecord& record, PathView dir) const {
+  const auto entries = trees_.source.fs().read_dir(trees_.ctx, dir);
+  if (!entries) return std::unexpected(entries.error());
+  std::vector<Path> paths;
+  for (const FileInfo& entry : *entries) {
+    const Result<Path> path = Path::join(dir, entry.name);
+    if (path && entry.kind != FileKind::other && !trees_.primary.is_excluded(*path)) paths.push_back(*path);
+  }
+  claim_paths(record, std::vector<PathView>(paths.begin(), paths.end()));
+  return {};
+}
+
+Result<void> Ownership::claim(std::span<const PathView> paths) {
+  return update([&](OwnershipRecord& record) {
+    claim_paths(record, paths);
     return Result<void>();
   });
 }
 
-Result<void> Ownership::claim(std::span<const PathView> paths) {
-  return update([&](OwnershipRecord& record) -> Result<void> {
-    std::set<PathView> unowned;
-    for (const PathView path : paths) {
-      if (!record.owns(path)) unowned.insert(record.boundary(path));
-    }
-    if (unowned.empty()) return {};
-    const std::vector<PathView> roots(unowned.begin(), unowned.end());
-    const std::vector<Result<FileInfo>> originals = trees_.source.fs().stat_many(trees_.ctx, roots);
-    const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, roots);
-    // A path that fails here stays unowned. Copying it then fails, which does not hold up the others.
-    for (size_t i = 0; i < roots.size(); ++i) {
-      if (!originals[i]) continue;
-      if (!copies[i] && is_absence(copies[i].error().code)) record.set_owned(roots[i], true);
-      if (copies[i] && !claim_existing(record, roots[i])) record.set_owned(roots[i], false);
-    }
-    return {};
-  });
+Result<void> Ownership::claim_all() {
+  return update([&](OwnershipRecord& record) { return claim_entries(record, PathView()); });
 }
 
 Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) const {
   std::vector<Path> existing;
   for (const ComparedTree* tree : {&trees_.source, &trees_.target}) {
-    if (roots.empty()) break;
-    const auto entries = tree->fs().read_dir(trees_.ctx, PathView());
-    if (!entries) return std::unexpected(entries.error());
-    std::set<std::string_view> names;
-    for (const FileInfo& entry : *entries) names.insert(entry.name);
+    std::map<Path, std::set<std::string, std::less<>>> names;  // by directory
+    for (const Path& root : roots) names.try_emplace(Path(root.view().parent()));
+    for (auto& [dir, listed] : names) {
+      const auto entries = tree->fs().read_dir(trees_.ctx, dir);
+      if (!entries && !dir.view().is_root() && is_absence(entries.error().code)) continue;
+      if (!entries) return std::unexpected(entries.error());
+      for (const FileInfo& entry : *entries) listed.insert(entry.name);
+    }
     for (Path& root : std::exchange(roots, {})) {
-      (names.contains(root.view().name()) ? existing : roots).push_back(std::move(root));
+      const bool exists = names[Path(root.view().parent())].contains(root.view().name());
+      (exists ? existing : roots).push_back(std::move(root));
     }
   }
   return existing;

@@ -22,16 +22,20 @@ class Ownership {
   // Reads the record, and adds those of `paths` that the primary has, unless unrelated data is in their place.
   // Errors: invalid_operation if the backup belongs to another primary; those of both stores.
   Result<void> claim(std::span<const PathView> paths);
-  // Gives up the top-level names that neither side has any more.
+  // Like claim(), for the entries of the root directory.
+  Result<void> claim_all();
+  // Gives up the owned paths that neither side has any more.
   Result<void> release_unused();
   // Errors: invalid_operation if the primary was emptied or replaced since the last claim().
   Result<void> check_primary() const;
 
  private:
   Result<void> accept_primary(OwnershipRecord& record) const;
-  // Claims `root`, which the backup already has, except for the paths in it that differ from the primary.
+  void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
+  Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
+  // Claims `root`, which the backup already has, if the primary has all of it. A directory is otherwise shared.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
-  // Removes the entries of either root directory from `roots`, and returns them.
+  // Removes the paths that either side has from `roots`, and returns them.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;
   Result<void> update(const BackupStore::RecordEdit& edit);
 

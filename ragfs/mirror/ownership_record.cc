@@ -31,6 +31,7 @@ Result<OwnershipRecord> OwnershipRecord::decode(std::string_view bytes) {
   for (size_t end = 0; (end = rest.find('\0', 1)) != std::string_view::npos; rest.remove_prefix(end + 1)) {
     const std::string_view path = rest.substr(1, end - 1);
     if (!PathView::is_normal(path) || path == "/") return damaged();
+    if (!record.is_shared(PathView::from_normal(path).parent())) return damaged();
     record.rules_.emplace(path, rest.front() == '+');
   }
   if (record.encode() != bytes) return damaged();  // checks the header, the order and the checksum
@@ -38,7 +39,7 @@ Result<OwnershipRecord> OwnershipRecord::decode(std::string_view bytes) {
 }
 
 PathView OwnershipRecord::boundary(PathView path) const {
-  while (!path.parent().is_root() && !rules_.contains(path.text())) path = path.parent();
+  while (!is_shared(path.parent())) path = path.parent();
   return path;
 }
 
@@ -47,25 +48,34 @@ bool OwnershipRecord::owns(PathView path) const {
   return rule != rules_.end() && rule->second;
 }
 
-bool OwnershipRecord::owns_subtree(PathView path) const {
-  const std::string prefix = fmt::format("{}/", path.text());
-  const auto below = rules_.lower_bound(prefix);
-  return owns(path) && (below == rules_.end() || !below->first.starts_with(prefix));
+bool OwnershipRecord::is_shared(PathView path) const {
+  const auto rule = rules_.find(path.text());
+  return path.is_root() || (rule != rules_.end() && !rule->second);
 }
 
-std::vector<Path> OwnershipRecord::owned_roots() const {
+std::vector<Path> OwnershipRecord::owned_roots(PathView dir) const {
+  const std::string prefix = dir.is_root() ? "/" : fmt::format("{}/", dir.text());
   std::vector<Path> roots;
-  for (const auto& [path, owned] : rules_) {
-    if (owned && path.rfind('/') == 0) roots.emplace_back(PathView::from_normal(path));
+  for (auto rule = rules_.lower_bound(prefix); rule != rules_.end() && rule->first.starts_with(prefix); ++rule) {
+    if (rule->second) roots.emplace_back(PathView::from_normal(rule->first));
   }
   return roots;
 }
 
-void OwnershipRecord::set_owned(PathView path, bool owned) {
+bool OwnershipRecord::erase_rules(PathView path) {
+  if (path.is_root() || !is_shared(path.parent())) return false;
   const std::string text(path.text());
   rules_.erase(text);
   rules_.erase(rules_.lower_bound(text + '/'), rules_.lower_bound(text + '0'));  // '0' is the character after '/'
-  if (owns(path) != owned) rules_.emplace(text, owned);
+  return true;
+}
+
+void OwnershipRecord::set_owned(PathView path, bool owned) {
+  if (erase_rules(path) && owned) rules_.emplace(path.text(), true);
+}
+
+void OwnershipRecord::set_shared(PathView path) {
+  if (erase_rules(path)) rules_.emplace(path.text(), false);
 }
 
 }  // namespace ragfs

@@ -1,7 +1,7 @@
 // OwnershipRecord: says which primary a backup belongs to, and which of its paths the mirror may replace or remove.
 //
-// A rule marks a subtree as owned or as unrelated. The nearest rule at or above a path applies, and a path without one
-// is unrelated. docs/internals/formats.md describes the encoding.
+// A rule marks a subtree as owned, or a directory as shared with other programs. The root is always shared. An entry of
+// a shared directory that has no rule is unrelated. docs/internals/formats.md describes the encoding.
 // Thread safety: a value type.
 #pragma once
 
@@ -27,22 +27,26 @@ class OwnershipRecord {
   uint64_t primary_id() const { return primary_id_; }
   void set_primary_id(uint64_t id) { primary_id_ = id; }
 
-  bool owns(PathView path) const;
   // Whether it owns `path` and everything below it.
-  bool owns_subtree(PathView path) const;
-  // Returns the prefix of `path` that has the nearest rule, or else its first component.
+  bool owns(PathView path) const;
+  bool is_shared(PathView path) const;
+  // Returns the longest prefix of `path` that is an entry of a shared directory.
   PathView boundary(PathView path) const;
-  // The owned entries of the root directory.
-  std::vector<Path> owned_roots() const;
+  // The owned entries of the shared directories at and below `dir`.
+  std::vector<Path> owned_roots(PathView dir = {}) const;
 
-  // Replaces all rules at and below `path`, which must not be the root.
+  // These replace all rules at and below `path`. They do nothing unless it is an entry of a shared directory.
   void set_owned(PathView path, bool owned);
+  void set_shared(PathView path);
 
   friend bool operator==(const OwnershipRecord&, const OwnershipRecord&) = default;
 
  private:
+  // Returns false if `path` cannot have a rule.
+  bool erase_rules(PathView path);
+
   uint64_t primary_id_ = 0;
-  std::map<std::string, bool, std::less<>> rules_;  // by path; true = owned
+  std::map<std::string, bool, std::less<>> rules_;  // by path; true = owned, false = shared
 };
 
 }  // namespace ragfs

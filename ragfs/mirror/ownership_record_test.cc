@@ -7,15 +7,14 @@
 namespace ragfs {
 namespace {
 
-TEST(OwnershipRecord, AppliesTheNearestRule) {
+TEST(OwnershipRecord, OwnsOnlyTheRecordedEntriesOfASharedDirectory) {
   OwnershipRecord record;
-  record.set_owned(P("/a"), true);
+  record.set_shared(P("/a"));
   record.set_owned(P("/a.b"), true);
-  record.set_owned(P("/a/x/y"), false);
-  for (const char* path : {"/a", "/a/x", "/a/x/yy"}) EXPECT_TRUE(record.owns(P(path))) << path;
-  for (const char* path : {"/", "/ab", "/a/x/y", "/a/x/y/z"}) EXPECT_FALSE(record.owns(P(path))) << path;
-  EXPECT_FALSE(record.owns_subtree(P("/a/x")));
-  EXPECT_TRUE(record.owns_subtree(P("/a/w")));
+  record.set_owned(P("/a/x"), true);
+  for (const char* path : {"/a.b", "/a/x", "/a/x/y"}) EXPECT_TRUE(record.owns(P(path))) << path;
+  for (const char* path : {"/", "/ab", "/a", "/a/xx", "/a/y/x"}) EXPECT_FALSE(record.owns(P(path))) << path;
+  EXPECT_EQ(record.owned_roots(P("/a")), std::vector{Path(P("/a/x"))});
   record.set_owned(P("/a"), false);
   EXPECT_EQ(record.owned_roots(), std::vector{Path(P("/a.b"))});
 }
@@ -23,8 +22,8 @@ TEST(OwnershipRecord, AppliesTheNearestRule) {
 TEST(OwnershipRecord, RejectsEveryTruncationAndChangedByte) {
   OwnershipRecord record;
   record.set_primary_id(7);
-  record.set_owned(P("/a\n\xff"), true);
-  record.set_owned(P("/a\n\xff/b"), false);
+  record.set_shared(P("/a\n\xff"));
+  record.set_owned(P("/a\n\xff/b"), true);
   const std::string bytes = record.encode();
   EXPECT_EQ(OwnershipRecord::decode(bytes).value(), record);
   for (size_t i = 0; i < bytes.size(); ++i) {

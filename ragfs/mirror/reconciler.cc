@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <atomic>
 #include <new>
+#include <set>
 
+#include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread_pool.h"
@@ -74,14 +76,7 @@ Result<void> Reconciler::apply_recursively(std::span<Item> items) {
 Result<void> Reconciler::apply_all() {
   trees_.backup.load_digests(trees_.ctx, trees_.target.fs());
   // Also claims the entries that are equal already, so that their later changes are copied.
-  const auto entries = trees_.source.fs().read_dir(trees_.ctx, PathView());
-  if (!entries) return std::unexpected(entries.error());
-  std::vector<Path> roots;
-  for (const FileInfo& entry : *entries) {
-    const Result<Path> path = Path::join(PathView(), entry.name);
-    if (path && entry.kind != FileKind::other && !trees_.primary.is_excluded(*path)) roots.push_back(*path);
-  }
-  if (auto claimed = ownership_.claim(std::vector<PathView>(roots.begin(), roots.end())); !claimed) return claimed;
+  if (auto claimed = ownership_.claim_all(); !claimed) return claimed;
   const Result<void> applied = apply_below(PathView());
   if (applied) trees_.backup.digests().drop_unused();
   trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
@@ -99,12 +94,17 @@ Result<void> Reconciler::apply_below(PathView root) {
   Result<void> done = trees_.compare(root, options_.read_all, [&](const ComparedPath& item) -> Result<void> {
     if (options_.on_file && item.source != nullptr && !item.source->is_dir()) options_.on_file(item.source->size);
     if (item.state == PathState::unreadable) keep_first_error(first, std::unexpected(*item.error));
-    if (item.state == PathState::unreadable || item.state == PathState::equal) return {};
+    const bool is_in_s3 = item.target != nullptr && trees_.target.fs().traits().object_store;
+    const bool has_two_kinds = is_in_s3 && item.target->aliased;
+    if (item.state == PathState::unreadable || (item.state == PathState::equal && !has_two_kinds)) return {};
     if (item.state == PathState::extra) {
-      if (!ownership_.record().owns(item.path)) return {};
+      if (is_in_s3 && item.path.name().starts_with(s3::kUnreadablePrefix)) return {};  // no call can remove it
+      const OwnershipRecord& record = ownership_.record();
+      if (!record.owns(item.path) && record.owned_roots(item.path).empty()) return {};
       if (auto safe = root.is_root() ? check_not_emptied(item.path) : Result<void>(); !safe) return safe;
     }
-    batch.push_back({Path(item.path), item.state == PathState::extra ? ChangeScope::subtree : ChangeScope::path});
+    const ChangeScope scope = item.state == PathState::extra ? ChangeScope::subtree : ChangeScope::path;
+    batch.push_back({Path(item.path), scope, has_two_kinds});
     return batch.size() < kBatchPaths ? Result<void>() : flush();
   });
   if (!done && !root.is_root() && is_absence(done.error().code)) {  // it was removed or replaced meanwhile
@@ -116,18 +116,20 @@ Result<void> Reconciler::apply_below(PathView root) {
 }
 
 Result<void> Reconciler::check_not_emptied(PathView surplus) {
-  if (options_.force || primary_has_files_) return {};
-  const Result<bool> has_files = trees_.has_files(trees_.source, PathView());
-  if (!has_files) return std::unexpected(has_files.error());
-  primary_has_files_ = *has_files;
-  if (primary_has_files_) return {};
-  return trees_.has_files(trees_.target, surplus).value_or(true) ? reject_primary("is empty") : Result<void>();
+  const OwnershipRecord& record = ownership_.record();
+  if (options_.force || is_primary_intact_ || !trees_.has_copies(record, surplus).value_or(true)) return {};
+  const Result<bool> was_emptied = trees_.was_primary_emptied(record);
+  if (!was_emptied) return std::unexpected(was_emptied.error());
+  if (*was_emptied) return reject_primary("is empty, or has lost all but a few new files");
+  is_primary_intact_ = true;
+  return {};
 }
 
 Result<void> Reconciler::apply_batch(std::span<Item> items) {
   std::vector<PathView> paths;
   for (const Item& item : items) paths.push_back(item.path);
   if (auto claimed = ownership_.claim(paths); !claimed) return claimed;
+  if (trees_.target.fs().traits().object_store) replace_files_above(paths);
   std::atomic<size_t> next{0};
   const auto work = [&] {
     const InterruptScope until_cancelled([&] { return trees_.ctx.should_stop(); });
@@ -149,6 +151,20 @@ Result<void> Reconciler::apply_batch(std::span<Item> items) {
     if (has_raced(item)) item.result = reconcile(item);
   }
   return {};
+}
+
+void Reconciler::replace_files_above(std::span<const PathView> paths) const {
+  std::set<PathView> owned;
+  for (const PathView path : paths) {
+    for (PathView dir = path.parent(); ownership_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
+  }
+  const std::vector<PathView> ancestors(owned.begin(), owned.end());
+  const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, ancestors);
+  for (size_t i = 0; i < ancestors.size(); ++i) {
+    if (!copies[i] || copies[i]->is_dir()) continue;
+    Item item{Path(ancestors[i])};
+    if (!reconcile(item)) requeue_(item.path, ChangeScope::path);
+  }
 }
 
 // --- One path ---
@@ -184,24 +200,28 @@ Result<void> Reconciler::store(const Item& item, const State& state) const {
   const PathView path = item.path;
   FileSystem& backup = trees_.target.fs();
   const bool is_owned = ownership_.record().owns(path);
-  if (!is_owned && !state.kind) return {};
+  const bool is_shared = ownership_.record().is_shared(path);
+  if (!is_owned && !is_shared && !state.kind) return {};
   const Result<std::optional<FileInfo>> old = trees_.find(trees_.target, path);
   if (!old)
     return !state.kind && old.error().code == ErrorCode::invalid_path ? Result<void>() : std::unexpected(old.error());
-  if (!is_owned) return not_owned(ownership_.record().boundary(path));
+  if (is_shared && *old && (*old)->is_dir()) return store_shared(item, state);
+  if (!is_owned) return state.kind ? not_owned(ownership_.record().boundary(path)) : Result<void>();
   if (*old && (*old)->kind == FileKind::other) return state.kind ? not_owned(path) : Result<void>();
-  const bool has_same_kind = *old && (*old)->kind == state.kind;
+  const bool has_same_kind = *old && (*old)->kind == state.kind && (item.is_directory || !item.has_two_kinds);
   if (*old && !has_same_kind) {
     // After state_of(), because a path is also absent from a disk that has just been unmounted.
     if (auto same = ownership_.check_primary(); !same) return same;
-    if (auto removed = remove_owned(path, state.kind ? ChangeScope::subtree : item.scope); !removed) return removed;
+    ChangeScope scope = item.scope;
+    if (state.kind) scope = item.is_directory ? ChangeScope::path : ChangeScope::subtree;
+    if (auto removed = remove_owned(path, scope); !removed) return removed;
   }
   if (!state.kind) return {};
   if (!*old && !backup.traits().implicit_directories) {
     if (Result<void> created = backup.ensure_parent_dirs(ctx, path, kDefaultDirMode); !created) return created;
   }
   if (!item.is_directory) {
-    if (auto copied = copy_file(path); !copied) return copied;
+    if (auto copied = copy_file(path, has_same_kind); !copied) return copied;
   } else if (!has_same_kind) {
     Result<void> created = backup.mkdir(ctx, path, kDefaultDirMode);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
@@ -214,7 +234,19 @@ Result<void> Reconciler::store(const Item& item, const State& state) const {
   return {};
 }
 
-Result<void> Reconciler::copy_file(PathView path) const {
+Result<void> Reconciler::store_shared(const Item& item, const State& state) const {
+  if (item.is_directory || (!state.kind && item.scope == ChangeScope::path)) return {};
+  if (auto same = ownership_.check_primary(); !same) return same;
+  for (const Path& root : ownership_.record().owned_roots(item.path)) {
+    const Result<std::optional<FileInfo>> copy = trees_.find(trees_.target, root);
+    if (!copy) return std::unexpected(copy.error());
+    if (!*copy || (*copy)->kind == FileKind::other) continue;
+    if (auto removed = remove_owned(root, ChangeScope::subtree); !removed) return removed;
+  }
+  return state.kind ? not_owned(item.path) : Result<void>();
+}
+
+Result<void> Reconciler::copy_file(PathView path, bool replaces_file) const {
   const Result<DataSource> content = trees_.source.open(trees_.ctx, path);
   if (!content) return std::unexpected(content.error());
   RAGFS_PAUSE_POINT("mirror.read");
@@ -222,7 +254,11 @@ Result<void> Reconciler::copy_file(PathView path) const {
     ++trees_.counters.steps;
     return content->read(offset, size);
   };
-  const Result<WriteResult> written = trees_.target.write(trees_.ctx, path, {content->size, read});
+  // store() has just looked at the path, so an object store need not repeat these checks.
+  Context ctx = trees_.ctx;
+  ctx.expects_no_directory = true;
+  ctx.expects_parent = replaces_file;
+  const Result<WriteResult> written = trees_.target.write(ctx, path, {content->size, read});
   if (!written) return std::unexpected(written.error());
   ++trees_.counters.copied;
   return {};
@@ -230,17 +266,7 @@ Result<void> Reconciler::copy_file(PathView path) const {
 
 Result<void> Reconciler::remove_owned(PathView path, ChangeScope scope) const {
   FileSystem& backup = trees_.target.fs();
-  const OwnershipRecord& record = ownership_.record();
-  if (!record.owns(path)) return {};
-  const bool removes_all = scope == ChangeScope::subtree && record.owns_subtree(path);
-  if (scope == ChangeScope::subtree && !removes_all) {
-    const auto entries = backup.read_dir(trees_.ctx, path);
-    if (!entries && !is_absence(entries.error().code)) return std::unexpected(entries.error());
-    for (const FileInfo& entry : entries.value_or(std::vector<FileInfo>())) {
-      const Result<Path> child = Path::join(path, entry.name);
-      if (auto removed = child ? remove_owned(*child, scope) : Result<void>(); !removed) return removed;
-    }
-  }
+  const bool removes_all = scope == ChangeScope::subtree;
   Result<void> removed = removes_all ? backup.remove_all(trees_.ctx, path) : backup.remove(trees_.ctx, path);
   if (removed) ++trees_.counters.removed;
   if (removed || is_absence(removed.error().code)) return {};

@@ -41,7 +41,8 @@ class Reconciler {
   struct Item {
     Path path;
     ChangeScope scope = ChangeScope::path;
-    bool is_directory = false;  // in the primary; set by reconcile()
+    bool has_two_kinds = false;  // an S3 backup has both a file and a directory there
+    bool is_directory = false;   // in the primary; set by reconcile()
     Result<void> result = {};
   };
   // What the primary has at a path. Symlinks and special files count as absent.
@@ -57,23 +58,27 @@ class Reconciler {
   Result<void> apply_below(PathView root);
   // Sets the result of each item. Errors: those of Ownership::claim(), which concern all items.
   Result<void> apply_batch(std::span<Item> items);
+  // S3 accepts a key below a file, so such a file must be replaced before `paths` are copied.
+  void replace_files_above(std::span<const PathView> paths) const;
   // Like apply_batch(), for any number of items and with the contents of their subtrees.
   Result<void> apply_recursively(std::span<Item> items);
-  // Errors: invalid_operation if removing `surplus` would delete files although the primary has none.
+  // Errors: invalid_operation if removing `surplus` would delete files although the primary was emptied.
   Result<void> check_not_emptied(PathView surplus);
 
   // These run on several threads.
   Result<void> reconcile(Item& item) const;
   Result<State> state_of(PathView path) const;
   Result<void> store(const Item& item, const State& state) const;
-  Result<void> copy_file(PathView path) const;
+  // store() for a directory of the backup that also has unrelated data.
+  Result<void> store_shared(const Item& item, const State& state) const;
+  Result<void> copy_file(PathView path, bool replaces_file) const;
   Result<void> remove_owned(PathView path, ChangeScope scope) const;
 
   const TreePair& trees_;
   const Options options_;
   const ChangeSink requeue_;
   Ownership ownership_;
-  bool primary_has_files_ = false;
+  bool is_primary_intact_ = false;
 };
 
 }  // namespace ragfs

@@ -25,8 +25,10 @@ struct MirrorCounters {
 struct TreePair {
   // compare_trees() without the excluded paths.
   Result<void> compare(PathView root, bool read_all, const CompareVisitor& visit) const;
-  // Whether `root` is or contains a file that is not excluded.
-  Result<bool> has_files(const ComparedTree& tree, PathView root) const;
+  // Whether the backup has an owned file at or below `root`.
+  Result<bool> has_copies(const OwnershipRecord& record, PathView root) const;
+  // Whether the primary seems to have lost all its files, even if a few were written since. Lists both trees.
+  Result<bool> was_primary_emptied(const OwnershipRecord& record) const;
   // Like stat(), but returns nullopt for a missing path, and FileKind::other for one that contains a symlink.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
 

@@ -15,7 +15,7 @@ void decode(std::string_view bytes) {
   if (record->owns(ragfs::PathView())) std::abort();
   for (const ragfs::Path& root : record->owned_roots()) {
     record->set_owned(root, true);
-    if (!record->owns_subtree(root)) std::abort();
+    if (!record->owns(root)) std::abort();
   }
   if (ragfs::OwnershipRecord::decode(record->encode()).value() != *record) std::abort();
 }

@@ -65,6 +65,16 @@ def test_mirroring_resumes_after_a_restore(tmp_path, config):
 
 
 @pytest.mark.integration
+def test_overlap_through_another_endpoint_is_refused(tmp_path, minio, s3):
+    for primary, backup, overlaps in (("a", "a", True), ("b", "b/in", True), ("c/in", "c", True), ("d", "dd", False)):
+        alias = {**s3, "endpoint": minio, "prefix": s3["prefix"] + backup}
+        config = configure(tmp_path, {"path": "/m", "type": "s3fs", "s3": {**s3, "prefix": s3["prefix"] + primary},
+                                      "backups": [{"name": "b", "type": "s3fs", "s3": alias}]})
+        done = ragfs(*config, "backup", "verify", "--repair", code=None)
+        assert (done.returncode != 0) == ("overlaps its primary" in done.stderr) == overlaps, done.stderr
+
+
+@pytest.mark.integration
 def test_health_shows_lag_and_errors(link, s3):
     mount = {"path": "/m", "type": "memfs", "backups": [{"name": "b", "type": "s3fs", "s3": s3}]}
     link.cut()

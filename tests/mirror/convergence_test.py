@@ -128,3 +128,22 @@ def test_restart_transfers_no_unchanged_file(pair, link, start):
     process = start(*pair)
     process.wait_until_copied()
     assert process.metric("copied_files_total") == 0 and link.requests.total() < files, link.requests
+
+
+@on_pairs("local-s3")
+def test_file_and_directory_of_one_name_do_not_stay_in_s3(pair, start):
+    primary, backup = pair
+    primary.put("acme/empty", b"")
+    primary.put("acme/file", b"1")
+    primary.put("acme/directory/f", b"1")
+    process = start(*pair)
+    process.wait_until_copied()
+    (primary.path / "acme/empty").unlink()
+    primary.put("acme/empty/d/f", b"1")
+    process("store", "/local/acme/empty/d/f", b"2")
+    process.stop()
+    assert_converges(*pair)
+    backup.put("acme/file/f", b"late")  # as racing processes can
+    backup.put("acme/directory", b"late")
+    start(*pair).wait_until_copied()
+    assert_converges(*pair)

@@ -186,6 +186,37 @@ TEST_F(Mirroring, KeepsUnrelatedDataEvenInASharedDirectory) {
   EXPECT_EQ(files_in(backup), unrelated);
 }
 
+TEST_F(Mirroring, KeepsLaterAdditionsToASharedDirectory) {
+  plant(backup, {{"a/b/theirs", "x"}, {"a/equal", "1"}});
+  plant(root, {{"a/b/ours", "1"}, {"a/equal", "1"}, {"kept", "1"}});
+  ASSERT_EQ(repair(), "ok");
+  const HostFiles expected = {{"a/b/theirs", "x"}, {"a/b/later", "x"}, {"a/c/later", "x"}, {"kept", "1"}};
+  plant(backup, expected);
+  ASSERT_TRUE(store(*command(), "/a/equal", "2"));
+  ASSERT_TRUE(store(*command(), "/a/c/new/ours", "2"));
+  EXPECT_TRUE(problems().empty());
+  host::remove_all(root / "a");
+  EXPECT_TRUE(problems().contains("/a"));
+  EXPECT_EQ(repair(), "ok");
+  EXPECT_EQ(files_in(backup), expected);
+  plant(backup, {{"a/b/ours", "now theirs"}});
+  EXPECT_TRUE(problems().empty());
+}
+
+TEST_F(Mirroring, KeepsTheBackupOfAnEmptiedPrimaryThatHasItsIdAndANewFile) {
+  for (int i = 0; i < 11; ++i) plant(root, {{fmt::format("a/{}", i), "1"}});
+  ASSERT_EQ(repair(), "ok");
+  host::remove_all(root / "a");
+  plant(root, {{"a/f", "2"}});
+  const auto now = host::last_write_time(root / "a/f");
+  host::last_write_time(root / "a/f", now + std::chrono::hours(1));
+  EXPECT_EQ(repair(), "invalid_operation");
+  EXPECT_EQ(files_in(backup).size(), 11U);
+  host::last_write_time(root / "a/f", now - std::chrono::hours(1));  // it has survived a deletion
+  EXPECT_EQ(repair(), "ok");
+  EXPECT_EQ(files_in(backup), files_in(root));
+}
+
 TEST_F(Mirroring, CopiesTheTargetOfASymlinkButNoLink) {
   plant(root, {{"real/f", "1"}});
   host::create_directory_symlink("real", root / "link");

@@ -42,7 +42,7 @@ MAY_INCLUDE = {
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],
     "ragfs/providers/plugin": [*CORE, "ragfs/cache", "ragfs/store/disk", "plugins/host"],
     "ragfs/providers/redis": [*CORE, "ragfs/cache", "ragfs/clients/redis"],
-    "ragfs/mirror": [*CORE, "ragfs/backends/local", "ragfs/encryption"],
+    "ragfs/mirror": [*CORE, "ragfs/backends/local", "ragfs/backends/s3", "ragfs/encryption"],
     "ragfs/config": ["ragfs/base", "ragfs/clients/redis", "ragfs/json"],
     "ragfs/runtime": RUNTIME,
     "ragfs/api": ["ragfs/config", "ragfs/runtime"],

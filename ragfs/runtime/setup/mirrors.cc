@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/config/storage_location.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/mirror/mirrored_file_system.h"
@@ -9,6 +10,37 @@
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs {
+namespace {
+
+// The configuration cannot tell whether two S3 endpoints are one server. If that matters, this looks for the primary's
+// ID through the backup's endpoint.
+Result<bool> overlaps_through_alias(const PrimaryStore& primary, const MountConfig& mount, const MountConfig& backup) {
+  if (mount.type != "s3fs" || backup.type != "s3fs" || mount.s3.bucket != backup.s3.bucket) return false;
+  MountConfig alias = backup;
+  alias.s3.prefix = mount.s3.prefix;
+  const std::string location = storage_location(alias);
+  if (location != storage_location(backup) && !locations_overlap(location, storage_location(backup))) return false;
+  const Context ctx;
+  const Result<uint64_t> id = primary.read_or_create_id(ctx);
+  if (!id) return std::unexpected(id.error());
+  const Result<std::shared_ptr<Backend>> backend = open_backend(alias, CacheConfig());
+  if (!backend) return std::unexpected(backend.error());
+  const auto found = PrimaryStore(*backend, std::make_shared<BackendFileSystem>(*backend), PathView()).read_id(ctx);
+  if (!found && found.error().code != ErrorCode::permission_denied) return std::unexpected(found.error());
+  return found && *found == *id;
+}
+
+Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount,
+                                             const MountConfig& backup) {
+  const Result<bool> overlaps = overlaps_through_alias(primary, mount, backup);
+  if (!overlaps) return std::unexpected(overlaps.error());
+  if (!*overlaps) return open_backend(backup, CacheConfig());
+  return fail(ErrorCode::invalid_data,
+              "the backup overlaps its primary, since both endpoints show the same ragfs-mirror.id; choose a separate "
+              "prefix, or delete that file from the backup if it is a copy on another server");
+}
+
+}  // namespace
 
 Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount,
                                                           const std::shared_ptr<const KeyRing>& keys,
@@ -22,17 +54,18 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
   if (!files) return std::unexpected(std::move(files.error()));
   const auto primary = std::make_shared<PrimaryStore>(mount.backend, *std::move(files), mount.path);
   for (const MountConfig& backup : config.backups) {
-    BackupStore::Options options{.mount = mount.path,
-                                 .name = backup.name,
-                                 .type = backup.type,
-                                 .detail = detail_of(backup),
-                                 .open_backend = [backup] { return open_backend(backup, CacheConfig()); },
-                                 .keys = backup.encrypted ? keys : nullptr,
-                                 .has_empty_directories = backup.s3.directory_marker_mode != "none"};
+    BackupStore::Options options{
+        .mount = mount.path,
+        .name = backup.name,
+        .type = backup.type,
+        .detail = detail_of(backup),
+        .open_backend = [primary, config, backup] { return open_backup(*primary, config, backup); },
+        .keys = backup.encrypted ? keys : nullptr,
+        .has_empty_directories = backup.s3.directory_marker_mode != "none"};
     mirrors.push_back(
         std::make_shared<Mirror>(primary, std::move(options), config.watch ? config.backup_compare_ms : 0, log));
     if (!config.watch) continue;  // a short command that only reads never opens its backups
-    const Result<void> checked = mirrors.back()->check_encryption(Deadline::in_ms(kCheckTimeoutMs));
+    const Result<void> checked = mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs));
     if (!checked) return std::unexpected(checked.error());
   }
   return mirrors;
