@@ -5,6 +5,8 @@
 Two processes with default settings each write 20 files a second, and only one has a backup. They take turns of one
 second in shuffled order, so that the copying does not slow the other's writes. A last, longer pass measures the lag:
 the time from the return of a write to the store's reply to its PUT.
+
+MinIO stores its data in memory, because a real backup does not share the primary's disk. It still shares the CPUs.
 """
 
 import json
@@ -70,9 +72,9 @@ def main() -> None:
     if sys.argv[1:] not in ([], ["--quick"]):
         sys.exit(__doc__)
     rounds, seconds = (12, 20) if sys.argv[1:] else (60, 120)
-    with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
+    with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, tempfile.TemporaryDirectory(dir="/dev/shm") as s3:
         tempfile.tempdir = os.environ["XDG_STATE_HOME"] = folder
-        with DelayedBucket(Path(folder, "s3")) as bucket, Process() as mirrored, Process() as plain:
+        with DelayedBucket(Path(s3)) as bucket, Process() as mirrored, Process() as plain:
             proxy = bucket.proxy()
             backup = SimpleNamespace(name="b", plugin="s3fs", encrypted=False, parameters={
                 "bucket": BUCKET, "prefix": "backup", "region": "us-east-1", "endpoint": proxy.endpoint,

@@ -7,6 +7,7 @@ import pickle
 import re
 import select
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -82,14 +83,16 @@ class Process:
         self.child.stdin.close()
         assert self.child.wait(TIMEOUT_S) == 0
 
+    @contextlib.contextmanager
+    def paused(self):
+        self.child.send_signal(signal.SIGSTOP)
+        os.waitpid(self.child.pid, os.WUNTRACED)
+        yield
+        self.child.send_signal(signal.SIGCONT)
+
     def kill(self) -> None:
         self.child.kill()
         self.child.wait()
-
-
-def id_first(entries) -> list:
-    """A lost disk loses its ID together with its files. Files that vanish while the ID exists count as deleted."""
-    return sorted(entries, key=lambda entry: not str(entry).endswith("ragfs-mirror.id"))
 
 
 class Directory:
@@ -108,7 +111,7 @@ class Directory:
 
     def clear(self) -> None:
         trash = Path(tempfile.mkdtemp())
-        for entry in id_first(self.path.iterdir()):
+        for entry in list(self.path.iterdir()):
             with contextlib.suppress(FileNotFoundError):
                 entry.rename(trash / entry.name)
 
@@ -152,7 +155,7 @@ class Prefix:
         self._request("PUT", name, data)
 
     def clear(self) -> None:
-        for name in id_first(self._names()):
+        for name in self._names():
             self._request("DELETE", name)
 
     @contextlib.contextmanager

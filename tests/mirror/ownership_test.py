@@ -1,5 +1,7 @@
 """A mirror destroys nothing that it does not own, and a lost primary does not empty it."""
 
+import contextlib
+
 import pytest
 
 from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
@@ -35,19 +37,21 @@ def test_unrelated_data_stays(pair, start):
 def test_lost_primary_leaves_the_backup(pair, start, loss):
     primary, backup = pair
     process = start(*pair, backup_compare_ms=1000)
-    process("mutate", 1, 30)
+    process("mutate", 1, 10)
     process.wait_until_copied()
     before = files_of(backup)
-    if loss == "unreadable":
-        with primary.outage():
-            assert wait_until(lambda: process.metric("failing") == 1, TIMEOUT_S)
-    else:
-        if loss == "emptied_while_stopped":
-            process.stop()
-        primary.clear()
+    with contextlib.ExitStack() as faults:
+        with process.paused():  # a disk is lost at once; files that vanish one by one count as deleted
+            if loss == "unreadable":
+                faults.enter_context(primary.outage())
+            else:
+                primary.clear()
+            if loss == "emptied_while_stopped":
+                process.kill()
         if loss == "emptied_while_stopped":
             process = start(*pair)
-        process("store", "/local/default/resources/new.md", b"new")  # as OpenViking does in an empty workspace
+        if loss != "unreadable":
+            process("store", "/local/default/resources/new.md", b"new")  # as OpenViking does in an empty workspace
         assert wait_until(lambda: process.metric("failing") == 1, TIMEOUT_S)
     process.stop()
     assert before and before.items() <= files_of(backup).items()
