@@ -206,6 +206,20 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
   }
 }
 
+// Only the operator knows how many processes use the storage, so this is advice and no warning.
+void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings) {
+  const auto is_remote = [](const MountStatus& mount) {
+    return mount.storage == Storage::s3 || mount.storage == Storage::database_server;
+  };
+  if (instance.config().pathlock.provider != "filesystem" || std::ranges::none_of(instance.mounts(), is_remote)) return;
+  const std::string advice =
+      instance.config().cache.coordination_redis() != nullptr
+          ? "set pathlock.provider to cache, which keeps the locks in Redis"
+          : "set pathlock.provider to memory if only one process writes, or else to cache (Redis)";
+  findings.push_back({"path locks", "lock files add at least 4 round trips to each write on remote storage",
+                      "for faster writes, " + advice + "; stop all processes first, because they must agree"});
+}
+
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
   for (const std::string& warning : instance.warnings()) {
@@ -214,6 +228,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
   }
   for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
   check_storage_conditions(instance, findings);
+  recommend_lock_provider(instance, findings);
   if (instance.lock_server() != nullptr) {
     const Result<void> reached = redis_check(instance.lock_server())(Deadline::in_ms(kCheckTimeoutMs));
     findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));
@@ -348,7 +363,8 @@ Finding finding_of(const ComponentHealth& component) {
   if (component.state == HealthState::degraded && !component.reason.starts_with(kFailingWritesReason)) {
     return {component.subject(), "warning: " + component.cause(), component.hint};
   }
-  const ExitCode code = component.kind == ComponentKind::mount ? ExitCode::io : ExitCode::cache;
+  const bool is_storage = component.kind == ComponentKind::mount || component.kind == ComponentKind::backup;
+  const ExitCode code = is_storage ? ExitCode::io : ExitCode::cache;
   return {component.subject(), component.cause(), component.hint, code};
 }
 
