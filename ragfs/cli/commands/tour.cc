@@ -56,7 +56,9 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
 uint64_t count_s3_requests(const Instance& instance) {
   double requests = 0;
   for (const MountStatus& mount : instance.mounts()) {
-    for (const BackendMetric& metric : mount.backend->metrics()) {
+    const std::shared_ptr<Backend> backend = mount.backend.lock();
+    if (backend == nullptr) continue;
+    for (const BackendMetric& metric : backend->metrics()) {
       if (metric.name == "ragfs_s3_requests_total") requests += metric.value;
     }
   }
