@@ -23,6 +23,9 @@ class BatchReader {
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
 
+  // Revalidates in parallel those cached files that need it, unless that would save no round trip. Reads no content.
+  void revalidate(const Context& ctx, std::span<const PathView> paths);
+
   // One element per path, nullopt if its listing is not cached. Does not call the backend.
   std::vector<std::optional<std::vector<FileInfo>>> cached_listings(const Context& ctx,
                                                                     std::span<const PathView> paths);

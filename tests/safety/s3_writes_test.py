@@ -283,6 +283,12 @@ def test_doctor_shows_the_conditions(store, tmp_path):
     assert store.files() == {}
 
 
+@pytest.mark.parametrize("provider", ["filesystem", "memory"])
+def test_doctor_recommends_a_faster_lock_provider(store, tmp_path, provider):
+    report = succeeds(*cli(tmp_path, store.url, "p", provider), "doctor")
+    assert ("set pathlock.provider to memory if only one process writes" in report) == (provider == "filesystem")
+
+
 def test_a_release_never_deletes_the_lock_of_the_next_holder(store):
     plugin, parameters = new_s3_tree(store.url)
     with Node((plugin, {**parameters, "prefix": "p"})) as node:

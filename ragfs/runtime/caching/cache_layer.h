@@ -135,6 +135,8 @@ class CacheLayer {
   Result<void> invalidate(PathView path);
   // Makes this process revalidate its entries at and below `path` once.
   void suspect(PathView path);
+  // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
+  void revalidate(const std::vector<Path>& paths);
   // Compares the entries at and below `path` with the backends, and invalidates those that differ.
   // Errors: not_found; timeout.
   Result<VerifyReport> verify(const Context& ctx, PathView path);
