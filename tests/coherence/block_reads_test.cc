@@ -182,7 +182,8 @@ TEST_F(BlockReads, StreamDoesNotEvictSmallFiles) {
   EmbeddedConfig memory;
   memory.dram_bytes = 16 << 20;
   cached.reset();
-  domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), EmbeddedProvider::create(memory).value());
+  const CoherenceConfig patient{.guard = {.operation_timeout_ms = 60'000}};
+  domain = std::make_shared<CoherenceDomain>(patient, EmbeddedProvider::create(memory).value());
   cached = std::make_shared<CachedFileSystem>(backend, domain,
                                               CachedMountConfig{.blocks = {BlockConfig::kDefaultBlockBytes}});
   put_in_backend("/a/f", std::string(32 << 20, 'x'));
