@@ -15,14 +15,24 @@ class PathHints {
  public:
   // `key` must be a well-mixed hash. Returns 0 for an unknown key.
   uint32_t get(uint64_t key) const noexcept {
-    const uint64_t slot = slots_[key % kSlots].load(std::memory_order_relaxed);
+    const uint64_t slot = load(index_for(key));
     return slot >> 32 == key >> 32 ? static_cast<uint32_t>(slot) : 0;
   }
   void set(uint64_t key, uint32_t value) noexcept {
-    if (get(key) != value) slots_[key % kSlots].store(key >> 32 << 32 | value, std::memory_order_relaxed);
+    if (get(key) != value) slots_[index_for(key)].store(key >> 32 << 32 | value, std::memory_order_relaxed);
   }
 
  private:
+  uint64_t load(size_t index) const noexcept { return slots_[index].load(std::memory_order_relaxed); }
+  // A key has two adjacent slots. With one, two of only 200 keys would often keep replacing each other.
+  size_t index_for(uint64_t key) const noexcept {
+    const size_t first = key % kSlots;
+    const size_t second = first ^ 1;
+    if (load(first) >> 32 == key >> 32) return first;
+    if (load(second) >> 32 == key >> 32) return second;
+    return static_cast<uint32_t>(load(first)) != 0 && static_cast<uint32_t>(load(second)) == 0 ? second : first;
+  }
+
   static constexpr size_t kSlots = size_t{1} << 15;    // 256 KiB
   std::array<std::atomic<uint64_t>, kSlots> slots_{};  // {high half of the key : 32 | value : 32}
 };
