@@ -92,7 +92,9 @@ class Subject:
 
     def _snapshot(self) -> None:
         def commit(expected: str) -> None:
-            result = self.server.call("POST", "snapshot/commit", {"message": "m", "paths": [f"{RESOURCES}/kept"]})
+            # The servers share one repository, because it is outside their prefixes.
+            request = {"message": "m", "branch": self.name, "paths": [f"{RESOURCES}/kept"]}
+            result = self.server.call("POST", "snapshot/commit", request)
             assert result["result"] == expected, result
 
         commit("created")
