@@ -1,0 +1,53 @@
+"""The first table of bench/RESULTS.md: the speed of RAGFS relative to its peers."""
+
+from typing import NamedTuple
+
+from report_tables import number, table
+
+
+class Ratio(NamedTuple):
+    benchmark: str
+    peer: str
+    label: str
+    key: str  # a path into the result, with dots
+    is_time: bool = False  # the value is our time over the peer's, and must be inverted
+
+
+RATIOS = [
+    Ratio("openviking", "upstream", "OpenViking on S3: read", "rows.s3.read.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on S3: add a message", "rows.s3.session_add_message.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on S3: list sessions", "rows.s3.session_list.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on a disk: read", "rows.local.read.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on a disk: add a message",
+          "rows.local.session_add_message.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on a disk: first search", "rows.local.cold_grep.ratios.default"),
+    Ratio("python", "upstream", "Python on a disk: repeated read", "read_speedup"),
+    Ratio("python", "upstream", "Python on a disk: first read", "first_read_speedup"),
+    Ratio("python", "upstream", "Python on a disk: new file", "write_new_speedup"),
+    Ratio("pace", "rclone", "S3 reads at a user's pace", "steady_speedup"),
+    Ratio("pace", "rclone", "the same, after a restart", "restart_speedup"),
+    Ratio("rclone", "rclone", "large S3 files, cached; the worst case", "large_warm_speedup"),
+    Ratio("rclone", "rclone", "large S3 files, first read; the worse case", "large_cold_speedup"),
+    Ratio("mount", "rclone", "mount: cached small files", "warm_read_speedup"),
+    Ratio("mount", "rclone", "mount: first `rg`", "cold_rg_speedup"),
+    Ratio("mount", "a local disk", "mount: cached large file", "large_warm_over_local", is_time=True),
+    Ratio("grep", "ripgrep", "search of local files", "cli_over_ripgrep", is_time=True),
+    Ratio("grep", "ripgrep on a local copy", "search of a cached S3 tree", "cached_over_ripgrep", is_time=True),
+    Ratio("http", "nginx", "HTTP reads", "ratio_nginx"),
+    Ratio("disk_peers", "foyer", "cache disk: 4 KiB hit", "foyer_4k_hit_ratio", is_time=True),
+    Ratio("disk_peers", "foyer", "cache disk: 4 KiB fills", "foyer_4k_fill_ratio"),
+]
+
+
+def summary(entries: dict) -> str:
+    """Omits the ratios that were not measured."""
+    rows = []
+    for ratio in RATIOS:
+        value = entries
+        for name in (ratio.benchmark, "result", *ratio.key.split(".")):
+            value = value.get(name) or {}
+        if value:
+            speed = 1 / value if ratio.is_time else value
+            rows.append([f"[{ratio.label}](#{ratio.benchmark})", ratio.peer,
+                         f"{number(speed)}×{', **slower**' if speed < 1 else ''}"])
+    return table(["work", "peer", "our speed / the peer's"], rows)
