@@ -207,8 +207,8 @@ TEST(MemoryTier, OwnerAboveItsShareSkipsTheBlocksOfOthersQuickly) {
     ++examined_keys;
     return owner_before_colon(key);
   };
-  auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = counting_owner, .owner_share_percent = 50});
-  const std::string value(32 << 10, 'v');
+  auto tier = make_tier({.capacity_bytes = 32 << 20, .owner_of = counting_owner, .owner_share_percent = 50});
+  const std::string value(63 << 10, 'v');  // fills whole pages of any size
   for (int i = 0; i < 128; ++i) ASSERT_TRUE(put(*tier, fmt::format("large:f-{}", i), value));
   examined_keys = 0;
   for (int i = 0; i < 500; ++i) ASSERT_TRUE(put(*tier, fmt::format("greedy:{}", i), value));
