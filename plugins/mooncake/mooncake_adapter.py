@@ -244,13 +244,17 @@ class Store:
             raise Unreachable(f"the master at {master} cannot be reached{hint} (setup: {code})")
         self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
-        self.client.register_buffer(arena, arena_bytes)  # required for RDMA; saves a copy otherwise
+        self.scratch = ctypes.create_string_buffer(64)
+        # RDMA transfers only registered memory. With TCP, registering saves a copy.
+        for address, size in ((arena, arena_bytes), (ctypes.addressof(self.scratch), len(self.scratch))):
+            if self.client.register_buffer(address, size) != 0 and protocol == "rdma":
+                self.close()
+                raise Unreachable(f"{size} bytes cannot be registered with {device}; check `ulimit -l`")
         self.arena = arena
         if segment_bytes > 0 and not preferred_segment:
             preferred_segment = self.client.get_hostname()  # prefer the local segment
         self.default_config = self.config(replicas, preferred_segment, False)
         self.preferred_config = self.config(replicas, preferred_segment, True)
-        self.scratch = ctypes.create_string_buffer(64)
         self.expiry = Expiry(self.force_remove)
         self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
 

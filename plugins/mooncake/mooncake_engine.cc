@@ -27,6 +27,7 @@ struct ragfs_engine_v1_handle {
   bool soft_pin = false;  // evict preferred values last
   // The region passed to register_memory(), which contains the buffers of all items.
   void* registered = nullptr;
+  std::array<char, 16> probe_value{};    // stored by health()
   std::atomic<bool> unreachable{false};  // the last call failed to reach the master; another would block for seconds
 
   ~ragfs_engine_v1_handle() {
@@ -105,6 +106,8 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
                 error_size);
     return RAGFS_ENGINE_UNAVAILABLE;
   }
+  // RDMA transfers only registered memory. If this fails, so does the put in health().
+  (void)mooncake_store_register_buffer(handle->store, handle->probe_value.data(), handle->probe_value.size());
   *out = handle.release();
   return RAGFS_ENGINE_OK;
 }
@@ -226,7 +229,7 @@ int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
   int code = mooncake_store_is_exist(handle->store, kProbeKey);
   if (code == 0) {
-    std::array<char, 16> value{};
+    auto& value = handle->probe_value;
     (void)mooncake_store_put_from(handle->store, kProbeKey, value.data(), value.size(), nullptr);
     code = mooncake_store_is_exist(handle->store, kProbeKey);  // another client may have stored it first
   }
