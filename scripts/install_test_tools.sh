@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [servers] [venv] [prometheus] [cargo] [rclone]     (default: the first three)
+#   scripts/install_test_tools.sh [servers] [venv] [prometheus] [cargo] [rclone] [guest]     (default: the first three)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
+#   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly SERVERS=(actionlint=1.7.12 minio-server=2025.01.20 seaweedfs=4.18 valkey-server=9.1.0)
 readonly CRATES=(fsx@0.3.2 pjdfstest@0.2.2)
+readonly GUEST_MODULES=(virtio_pci 9pnet_virtio 9p crc32_generic dummy rdma_rxe)
 readonly PYTHON=/usr/bin/python3
 
 die() {
@@ -79,13 +81,41 @@ install_cargo() {
   echo "${CRATES[*]}" >"$marker"
 }
 
+# The kernel is only unpacked, because installing it would change how this machine boots.
+install_guest() (
+  local marker=build/guest/packages.txt kernel file
+  up_to_date "$marker" "${GUEST_MODULES[*]}" && return
+  kernel=$(LC_ALL=C apt-cache depends linux-image-amd64 | awk '$1 == "Depends:" && /linux-image/ {print $2}') || true
+  echo "Unpacking Debian's kernel and BusyBox into build/guest"
+  rm -rf build/guest
+  mkdir -p build/guest/unpacked
+  cd build/guest/unpacked
+  apt-get -qq download "${kernel:-linux-image-amd64}" busybox-static ||
+    die "cannot download the x86-64 kernel and busybox-static. Run 'apt-get update'."
+  for file in *.deb; do dpkg-deb --extract "$file" .; done
+  [[ -d lib ]] || mv usr/lib usr/bin .  # since Debian 13
+  mv boot/vmlinuz-* ../vmlinuz
+  local modules=lib/modules/${kernel#linux-image-}
+  bin/busybox depmod -b . "${kernel#linux-image-}"
+  printf '%s\n' "${GUEST_MODULES[@]}" >modules
+  {
+    find bin lib -type d
+    printf '%s\n' bin/busybox modules "$modules/modules.dep"
+    grep -f <(printf '^[^:]*/%s\\.ko\n' "${GUEST_MODULES[@]}") "$modules/modules.dep" |
+      tr -s ': ' '\n' | sort -u | sed "s|^|$modules/|"
+  } | bin/busybox cpio -o -H newc >../initramfs
+  cd ../../..
+  rm -r build/guest/unpacked
+  echo "${GUEST_MODULES[*]}" >"$marker"
+)
+
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
 (($#)) || set -- servers venv prometheus
 for part in "$@"; do
   case $part in
-    servers | venv | prometheus | cargo | rclone) "install_$part" ;;
-    *) die "unknown argument '$part'; expected 'servers', 'venv', 'prometheus', 'cargo' or 'rclone'" ;;
+    servers | venv | prometheus | cargo | rclone | guest) "install_$part" ;;
+    *) die "unknown argument '$part'; expected 'servers', 'venv', 'prometheus', 'cargo', 'rclone' or 'guest'" ;;
   esac
 done
