@@ -55,7 +55,7 @@ function(ragfs_optional_feature feature found description)
     set(have 1)
   elseif(value AND NOT value STREQUAL "AUTO")
     message(SEND_ERROR "${option} is on, but a library is missing: ${description}")
-  elseif(RAGFS_BUILD_TESTS OR RAGFS_BUILD_BENCH)
+  elseif((RAGFS_BUILD_TESTS AND NOT CMAKE_CROSSCOMPILING) OR RAGFS_BUILD_BENCH)  # the preset arm64 needs no feature
     message(SEND_ERROR "The tests and benchmarks need every feature, but ${option} is off or its library is missing: "
                        "${description}")
   elseif(value)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [servers] [venv] [prometheus] [cargo] [rclone] [guest]     (default: the first three)
+#   scripts/install_test_tools.sh [PART...]     (default: the first three)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
@@ -9,6 +9,7 @@
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
+#   sysroot     build/sysroot: Debian's ARM64 libraries in packages/sysroot.txt, for `./test arm64`
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -109,13 +110,37 @@ install_guest() (
   echo "${GUEST_MODULES[*]}" >"$marker"
 )
 
+# apt gets a private state, so this needs no root and adds no architecture to the system.
+install_sysroot() {
+  local root=$PWD/build/sysroot marker=build/sysroot/packages.txt packages file
+  local apt=(apt-get -qq -o APT::Architecture=arm64 -o APT::Architectures=arm64 -o "APT::Sandbox::User=$(id -un)"
+    -o "Dir::State=$root/apt" -o "Dir::State::status=$root/apt/status" -o "Dir::Cache=$root/apt")
+  mapfile -t packages < <(grep -v '^#' packages/sysroot.txt)
+  up_to_date "$marker" "${packages[*]}" && return
+  echo "Unpacking Debian's ARM64 libraries into build/sysroot"
+  rm -rf "$root"
+  mkdir -p "$root"/{apt/lists/partial,apt/archives/partial,usr/lib}
+  touch "$root/apt/status"
+  ln -s usr/lib "$root/lib"
+  "${apt[@]}" update || true # an unrelated source may have no ARM64 packages
+  "${apt[@]}" install --download-only --no-install-recommends "${packages[@]}" ||
+    die "cannot download the packages in packages/sysroot.txt. Check that apt's sources offer the architecture arm64."
+  for file in "$root"/apt/archives/*.deb; do
+    dpkg-deb --fsys-tarfile "$file" | tar --extract --keep-directory-symlink --directory "$root"
+  done
+  rm -r "$root/apt"
+  # Absolute links would point to the host's files.
+  find "$root" -lname '/*' | while read -r file; do ln -sfnr "$root$(readlink "$file")" "$file"; done
+  echo "${packages[*]}" >"$marker"
+}
+
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
 (($#)) || set -- servers venv prometheus
 for part in "$@"; do
   case $part in
-    servers | venv | prometheus | cargo | rclone | guest) "install_$part" ;;
-    *) die "unknown argument '$part'; expected 'servers', 'venv', 'prometheus', 'cargo', 'rclone' or 'guest'" ;;
+    servers | venv | prometheus | cargo | rclone | guest | sysroot) "install_$part" ;;
+    *) die "unknown argument '$part'; expected servers, venv, prometheus, cargo, rclone, guest or sysroot" ;;
   esac
 done

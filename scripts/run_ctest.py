@@ -27,6 +27,7 @@ examples:
   ./test '^store$'       tests with the label "store"
   ./test upstream        OpenViking's own tests on both modules, and its real server on ours
   ./test fuse            `ragfs mount` under git, fsx, pjdfstest and others; needs root, /dev/fuse and cargo
+  ./test arm64           the store, cache and coordination tests, cross-compiled and run under qemu-user
   ./test --full asan     one part
   ./test tsan flights    matching tests of one part, at normal length
   ./test --list redis    names only

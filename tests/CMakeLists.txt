@@ -2,6 +2,7 @@
 
 include(GoogleTest)
 
+set(test_launcher ${CMAKE_CROSSCOMPILING_EMULATOR})
 # ThreadSanitizer's shadow memory does not fit every randomized address space. Containers may forbid setarch.
 if(RAGFS_SANITIZE STREQUAL "thread")
   execute_process(COMMAND setarch -R true RESULT_VARIABLE setarch_failed ERROR_QUIET)
