@@ -14,6 +14,7 @@ nav:
       - getting-started/building.md
   - Guides:
       - guides/openviking.md
+      - guides/openviking-containers.md
       - guides/provider-library.md
       - guides/s3.md
       - guides/sql.md

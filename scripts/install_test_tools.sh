@@ -10,6 +10,7 @@
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
 #   sysroot     build/sysroot: Debian's ARM64 libraries in packages/sysroot.txt, for `./test arm64`
+#   python3.N   build/python3.N: that version of Python from conda-forge, for scripts/build_packages.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -141,6 +142,8 @@ flock 9
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | cargo | rclone | guest | sysroot) "install_$part" ;;
-    *) die "unknown argument '$part'; expected servers, venv, prometheus, cargo, rclone, guest or sysroot" ;;
+    # The build string excludes the free-threaded interpreter, whose wheels are different.
+    python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
+    *) die "unknown argument '$part'; the top of this script lists the parts" ;;
   esac
 done

@@ -1,24 +1,20 @@
 """Installs and runs the packages in a minimal Debian system without a compiler. Needs root and a Debian mirror."""
 
-import contextlib
 import json
 import os
-import platform
 import re
 import shlex
-import shutil
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from support import ROOT, build_lock, build_package, run, wait_until
+from debian_system import APT, Debian
+from support import ROOT, build_package, run
 
 # The mount namespaces of the containers would keep the loop devices of other tests mounted.
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.skipif(os.getuid() != 0, reason="requires root")]
 
-APT = "DEBIAN_FRONTEND=noninteractive apt-get --yes --quiet --no-install-recommends"
 CURL = "curl --fail --silent --show-error"
 FILE_URL = "'http://127.0.0.1:8080/api/v1/files?path=/note.md'"
 USE_MODULE = """
@@ -38,61 +34,6 @@ def commands_of_page(word: str) -> list[str]:
     page = (ROOT / "docs/getting-started/packages.md").read_text()
     [example] = [text for text in re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if word in text]
     return example.splitlines()
-
-
-class Debian:
-    """A private copy of a new system of this machine's release.
-
-    `packages` appears in it as /packages, and as build/packages in the home directory of the user `me`.
-    """
-
-    def __init__(self, folder: Path):
-        self.root, self.init_pid = folder / "root", None
-        release = platform.freedesktop_os_release()["VERSION_CODENAME"]
-        original = ROOT / "build" / f"debian-{release}"
-        with build_lock("debian"):
-            if not original.exists():
-                run([ROOT / "scripts/create_debian_root.sh", release, self.root], timeout=None)
-                shutil.rmtree(original.with_suffix(".new"), ignore_errors=True)
-                run(["mv", self.root, original.with_suffix(".new")])
-                original.with_suffix(".new").rename(original)
-        run(["cp", "-a", original, self.root])
-        self.packages = self.root / "packages"
-        self.packages.mkdir()
-        (self.root / "home/me/build").mkdir()
-        (self.root / "home/me/build/packages").symlink_to("/packages")
-        self.nspawn = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=pipe",
-                       f"--directory={self.root}", f"--machine=ragfs-test-{os.getpid()}"]
-
-    def sh(self, script: str, user: str = "root") -> str:
-        """Runs a script in the booted system, or else in a new container that has this machine's network."""
-        enter = ["nsenter", "--all", f"--target={self.init_pid}"] if self.init_pid else [*self.nspawn, "--as-pid2"]
-        return run([*enter, "env", "-i", "/sbin/runuser", "--login", user, "-c", f"set -e; {script}"], timeout=1800)
-
-    def assert_has_no_compiler(self) -> None:
-        assert self.sh("for name in cc c++ gcc g++ clang; do command -v $name || true; done") == ""
-
-    @contextlib.contextmanager
-    def started(self, *options: str):
-        """Runs a container with a private network. Within the block, sh() enters it."""
-        with subprocess.Popen([*self.nspawn, "--private-network", *options], stdin=subprocess.DEVNULL) as container:
-            def find_init() -> bool:
-                assert container.poll() is None, "the container has stopped"
-                found = subprocess.run(["pgrep", "--parent", str(container.pid), "--exact", "systemd|ragfs"],
-                                       capture_output=True, check=False).stdout
-                self.init_pid = int(found) if found else None
-                return self.init_pid is not None
-
-            try:
-                assert wait_until(find_init)
-                yield container
-            finally:
-                if container.poll() is None:
-                    os.kill(self.init_pid or container.pid, signal.SIGKILL)
-                self.init_pid = None
-
-    def wait_for(self, condition: str, user: str = "root") -> None:
-        assert wait_until(lambda: self.sh(f"if ({condition}) > /dev/null; then echo yes; fi", user), 180), condition
 
 
 def make_next_version(package: Path, folder: Path) -> None:
@@ -211,3 +152,16 @@ def test_wheel_needs_nothing_but_python(tmp_path):
     libraries = system.sh("ldd venv/lib/python3*/site-packages/ragfs_python*.so", "me")
     external = set(re.findall(r"(lib[\w+]+)\S* => /(?:usr/)?lib", libraries))
     assert {"libc"} <= external <= {"libc", "libgcc_s", "libm", "libresolv", "libstdc++", "libz"}
+
+
+@pytest.mark.parametrize("version", ["3.10", "3.11", "3.12", "3.13", "3.14"])
+def test_wheel_for_each_python(tmp_path, version):
+    wheel = build_package(version, tmp_path)
+    targets = ROOT / "build/wheel" / f"cp{version.replace('.', '')}" / "CMakeFiles"
+    assert targets.exists() and not (targets / "ragfs_cache.dir").exists(), "pip compiled the libraries again"
+    programs = tmp_path / "venv/bin"
+    run([ROOT / f"build/python{version}/bin/python3", "-I", "-m", "venv", programs.parent])
+    run([programs / "pip", "install", wheel])
+    (tmp_path / "files").mkdir()
+    run([programs / "python3", "-I", "-c", USE_MODULE], cwd=tmp_path)
+    assert run([programs / "ragfs", "--root", "files", "cat", "/note.md"], cwd=tmp_path) == "hello"

@@ -16,7 +16,7 @@ from engine_servers import mooncake
 from fake_models import FakeModels
 from openviking_environment import Environment, site_packages
 from openviking_server import Server
-from support import ROOT, build_lock, build_package, run
+from support import ROOT, build_package, run
 from workers import OURS
 
 PRINT_PROVIDER = """
@@ -52,10 +52,8 @@ def check_licences_and_record(wheel: Path) -> None:
 
 @pytest.mark.full
 def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tmp_path):
-    with build_lock("packages"):
-        run([ROOT / "scripts/build.sh", "release", "ragfs"], timeout=None)  # as ./run does
     wheel = build_package("wheel", tmp_path)
-    assert not (ROOT / "build/wheel/CMakeFiles/ragfs_cache.dir").exists(), "pip compiled the libraries again"
+    assert not list(ROOT.glob("build/wheel/*/CMakeFiles/ragfs_cache.dir")), "pip compiled the libraries again"
     check_licences_and_record(wheel)
     environment = Environment(tmp_path / "venv")
     bundled, programs = environment.module, environment.python.parent

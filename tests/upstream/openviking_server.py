@@ -37,8 +37,8 @@ def poll(probe, description: str):
 class Api:
     """A thread-safe client. Each request has its own connection, so requests spread over a server's workers."""
 
-    def __init__(self, port: int):
-        self.port = port
+    def __init__(self, port: int, headers: dict[str, str] | None = None):
+        self.port, self._headers = port, headers or {}
 
     def request(self, method: str, path: str, body: dict | bytes | None = None, /, *,
                 content_type: str = "application/json", **query) -> tuple[int, bytes]:
@@ -46,7 +46,7 @@ class Api:
         url = urllib.parse.urljoin("/api/v1/", f"{path}?{urllib.parse.urlencode(query)}")
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
             connection.request(method, url, json.dumps(body) if isinstance(body, dict) else body,
-                               {"Content-Type": content_type})
+                               {"Content-Type": content_type, **self._headers})
             response = connection.getresponse()
             return response.status, response.read()
 
