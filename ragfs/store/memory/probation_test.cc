@@ -57,6 +57,18 @@ TEST(Probation, RequestedObjectsLeaveProbation) {
   EXPECT_EQ(count_cached(*tier, "ahead", 50, 100), 0U);
 }
 
+TEST(Probation, ReusedObjectsSurviveAScan) {
+  auto tier = make_tier({.capacity_bytes = 2 << 20});
+  for (int i = 0; i < 200; ++i) {
+    ASSERT_TRUE(put(*tier, fmt::format("hot{}", i), kValue, i < 100 ? MemoryTier::PutOptions() : kProbation));
+  }
+  for (int round = 0; round < 3; ++round) {
+    for (int i = 0; i < 200; ++i) ASSERT_TRUE(get(*tier, fmt::format("hot{}", i)));
+  }
+  for (int i = 0; i < 10'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("scan{}", i), kValue));
+  EXPECT_EQ(count_cached(*tier, "hot", 0, 200), 200U);
+}
+
 TEST(Probation, PeekDoesNotEndProbation) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   (void)fill_with_used(*tier);

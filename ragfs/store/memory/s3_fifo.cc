@@ -98,6 +98,8 @@ Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
     entry->set_state(entry->state() & ~Entry::kProbation);
     entry->set_frequency(frequency == 0 ? 0 : frequency - 1);  // the first hit counts as the insertion
     insert(entry);
+    // Without the prefetch, it might have joined the main queue while memory was free.
+    if (entry->frequency() >= kHitsForReuse) move_to_main(entry);
   }
   return nullptr;
 }
