@@ -86,6 +86,7 @@ Result<Instance*> Session::instance() {
   for (MountConfig& mount : config->mounts) mount.watch = in_shell_ || is_long_running_;
   // A single command would exit before it could use a prefetch.
   if (!in_shell_ && !is_long_running_ && !config->cache.prefetch.enabled) config->cache.prefetch.enabled = false;
+  config->cache.waits_for_engine = waits_for_engine_;
   auto opened = Instance::open(*config);
   if (!opened) {
     constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key

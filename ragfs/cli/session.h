@@ -51,6 +51,8 @@ class Session {
   void set_in_shell() { in_shell_ = true; }
   // Call it before instance(). Only a shell and a long-running command watch local directories for changes.
   void set_long_running() { is_long_running_ = true; }
+  // Call it before instance(). See CacheConfig::waits_for_engine.
+  void set_waits_for_engine() { waits_for_engine_ = true; }
 
   // Returns the configuration file or --root without its password, for messages.
   std::string source() const;
@@ -79,6 +81,7 @@ class Session {
   GlobalOptions options_;
   bool in_shell_ = false;
   bool is_long_running_ = false;
+  bool waits_for_engine_ = false;
   bool warnings_reported_ = false;
   mutable std::optional<Result<Config>> piped_config_;  // a pipe can be read only once
   std::unique_ptr<Instance> instance_;

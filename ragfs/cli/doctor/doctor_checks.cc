@@ -346,6 +346,7 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
   const bool may_open_cache = check_cache_settings(*config, findings);
   if (!check_backends(*config, findings) || !may_open_cache) return findings;
   session.set_long_running();  // so that the directory watcher is checked too
+  session.set_waits_for_engine();
   const Result<Instance*> instance = session.instance();
   if (instance) check_instance(**instance, findings);
   if (!instance) findings.push_back(failure_finding("start", instance.error()));
