@@ -59,7 +59,8 @@ class Subject:
         if name == "ours":
             environment.install()
         storage = s3_storage(self._proxy.endpoint, KEY, SECRET, prefix=name)
-        self.server = BenchServer(environment, work / name, {**models.settings(), "storage": storage})
+        git = {"s3": {"prefix": f"git-{name}"}}  # by default, the servers would share one repository
+        self.server = BenchServer(environment, work / name, {**models.settings(), "storage": storage, "git": git})
         self.server.requests = self._proxy.requests
         for tree in ("kept", "source"):
             bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
@@ -92,8 +93,7 @@ class Subject:
 
     def _snapshot(self) -> None:
         def commit(expected: str) -> None:
-            # The servers share one repository, because it is outside their prefixes.
-            request = {"message": "m", "branch": self.name, "paths": [f"{RESOURCES}/kept"]}
+            request = {"message": "m", "paths": [f"{RESOURCES}/kept"]}
             result = self.server.call("POST", "snapshot/commit", request)
             assert result["result"] == expected, result
 
