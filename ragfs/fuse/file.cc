@@ -67,14 +67,16 @@ void File::update_status() {
   status_ = {.shown = {.size = contents_.size(), .mode = mode_, .mtime_ns = mtime_ns_},
              .stored = is_stored_ ? std::optional(stored_.info()) : std::nullopt,
              .overrides_storage = change_ == Change::replace && !has_failed_,
-             .is_outdated = is_outdated_ || has_failed_};
+             .is_outdated = is_outdated_ || has_failed_,
+             .may_be_mapped = may_be_mapped_};
 }
 
 // --- Descriptors ---
 
-Change File::add_descriptor(Change descriptor) {
+Change File::add_descriptor(Change descriptor, int flags) {
   ++descriptors_;
   if (descriptor != Change::none) ++writers_;
+  if ((flags & O_ACCMODE) == O_RDWR && !std::exchange(may_be_mapped_, true)) update_status();
   return descriptor;
 }
 
@@ -82,7 +84,7 @@ Result<Change> File::open(PathView path, int flags, pid_t thread) {
   std::erase(reserved_for_, thread);
   if ((flags & O_TRUNC) != 0) {
     if (Result<void> emptied = resize(path, 0, Change::replace); !emptied) return std::unexpected(emptied.error());
-    return add_descriptor(Change::replace);
+    return add_descriptor(Change::replace, flags);
   }
   if (const Result<void> opened = contents_.is_all_staged() ? Result<void>() : stored_.open(path); !opened) {
     const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
@@ -90,7 +92,7 @@ Result<Change> File::open(PathView path, int flags, pid_t thread) {
     is_outdated_ = true;
     update_status();
   }
-  return add_descriptor((flags & O_ACCMODE) == O_RDONLY ? Change::none : Change::edit);
+  return add_descriptor((flags & O_ACCMODE) == O_RDONLY ? Change::none : Change::edit, flags);
 }
 
 Result<Change> File::create(PathView path, int flags, uint32_t mode) {
@@ -110,7 +112,7 @@ Result<Change> File::create(PathView path, int flags, uint32_t mode) {
     mtime_ns_ = stored_.info().mtime_ns;
   }
   if (!created) return std::unexpected(std::move(created.error()));
-  const Change descriptor = add_descriptor(is_exclusive || truncates ? Change::replace : Change::edit);
+  const Change descriptor = add_descriptor(is_exclusive || truncates ? Change::replace : Change::edit, flags);
   if (is_private) created = store_mode(path, mode_ | kOwnerAccess);
   if (!created) return std::unexpected(std::move(created.error()));
   update_status();
@@ -129,6 +131,7 @@ void File::close(PathView path, Change descriptor) {
   if (--descriptors_ > 0) return;
   if (std::exchange(change_, Change::none) != Change::none) is_outdated_ = true;
   appended_bytes_ = 0;
+  may_be_mapped_ = is_outcome_unknown_ = false;
   if (reserved_for_.empty()) contents_.discard();
   update_status();
 }
@@ -241,6 +244,7 @@ Result<void> File::flush(PathView path) {
     uploaded = upload(path);
   }
   has_failed_ = !uploaded;
+  is_outcome_unknown_ = !uploaded && (is_outcome_unknown_ || errno_of(uploaded.error()) == EIO);
   if (uploaded) {
     monitor_.on_upload();
     contents_.staged()->mark_saved();
@@ -261,7 +265,8 @@ Result<void> File::flush(PathView path) {
 void File::keep_unsaved(PathView path, const Error& error) {
   const std::string remedy =
       change_ == Change::append
-          ? fmt::format("append the last {} bytes of the kept file, then remove it", appended_bytes_)
+          ? fmt::format("append the last {} bytes of the kept file{}, then remove it", appended_bytes_,
+                        is_outcome_unknown_ ? ", except those that the path already has" : "")
           : "copy the kept file to the path, then remove it";
   monitor_.on_failed_upload(path, error, contents_.staged()->keep(), remedy);
 }
@@ -314,14 +319,14 @@ Result<void> File::upload_appended(PathView path) {
 // The first attempt names the stored version. If it succeeds, the kernel's pages are still right, and the node stays.
 Result<void> File::append_part(PathView path, std::string_view data) {
   const Context ctx = call_context(contents_.size());
-  if (is_outdated_) return append_or_create(tree_, ctx, path, data);
+  if (is_outdated_) return append_to_any_version(ctx, path, data);
   Context conditional = ctx;
   conditional.expected_version = stored_.version();
   Result<WriteResult> written = tree_.fs().write(conditional, path, data, 0, WriteFlag::append);
   if (is_missing(written) || failed_with(written, ErrorCode::stale_handle) ||
       failed_with(written, ErrorCode::would_block)) {
     is_outdated_ = true;
-    return append_or_create(tree_, ctx, path, data);
+    return append_to_any_version(ctx, path, data);
   }
   if (!written) return std::unexpected(std::move(written.error()));
   // The encryption layer asks for the version afterwards, so it may belong to a later write.
@@ -333,6 +338,14 @@ Result<void> File::append_part(PathView path, std::string_view data) {
   is_outdated_ =
       written->meta.size != stored_.info().size + data.size() || !stored_.on_written(path, written->meta, content_hash);
   return {};
+}
+
+// After an unknown outcome, only a write with the same condition is safe: at most one of the two can succeed.
+Result<void> File::append_to_any_version(const Context& ctx, PathView path, std::string_view data) {
+  if (!is_outcome_unknown_) return append_or_create(tree_, ctx, path, data);
+  return fail(
+      ErrorCode::io,
+      fmt::format("{}: a failed append may have been applied, so it is not repeated; reopen the file", path.text()));
 }
 
 }  // namespace ragfs::fuse

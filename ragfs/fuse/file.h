@@ -39,6 +39,7 @@ class File {
     std::optional<FileInfo> stored;  // empty until a new file is uploaded
     bool overrides_storage = false;  // its upload will replace whatever the storage has
     bool is_outdated = false;        // its data may differ from `stored` in other ways than by pending changes
+    bool may_be_mapped = false;      // for writing, so the kernel may have changes that it has not sent
 
     // Whether a lookup may return this file if a stat of its path has `found` that result.
     bool matches(const Result<FileInfo>& found) const;
@@ -71,7 +72,8 @@ class File {
   Result<void> set_mode(PathView path, uint32_t mode);
   Result<void> set_mtime(PathView path, std::optional<int64_t> mtime_ns);
 
-  // Uploads the changes. After an error they are kept on disk, and the next call tries again.
+  // Uploads the changes. After an error they are kept on disk, and the next call tries again, unless that
+  // could append the same data twice.
   Result<void> flush(PathView path);
   // Like flush(), but does not repeat an upload whose failure has been reported. The application may have reacted to
   // it with another write, which the repetition would undo.
@@ -88,11 +90,12 @@ class File {
  private:
   void on_changed(Change change);
   void update_status();
-  Change add_descriptor(Change descriptor);
+  Change add_descriptor(Change descriptor, int flags);
   Result<void> upload(PathView path);
   Result<void> upload_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
   Result<void> upload_appended(PathView path);
   Result<void> append_part(PathView path, std::string_view data);
+  Result<void> append_to_any_version(const Context& ctx, PathView path, std::string_view data);
   void keep_unsaved(PathView path, const Error& error);
   Result<void> store_mode(PathView path, uint32_t mode);
   Result<void> store_pending_attributes(PathView path);
@@ -110,13 +113,15 @@ class File {
   bool is_stored_ = true;
   bool is_unlinked_ = false;
   bool is_outdated_ = false;
+  bool may_be_mapped_ = false;
 
   Change change_ = Change::none;
   uint64_t appended_bytes_ = 0;  // at the end of the contents, and not yet uploaded
   std::optional<pid_t> partial_appender_;
   bool is_mode_pending_ = false;
   std::optional<int64_t> pending_mtime_ns_;
-  bool has_failed_ = false;  // an upload has failed, and nothing has changed since
+  bool has_failed_ = false;          // an upload has failed, and nothing has changed since
+  bool is_outcome_unknown_ = false;  // the storage may have applied a failed upload, or may still do so
 
   mutable Mutex mutex_;
   Status status_ RAGFS_GUARDED_BY(mutex_);

@@ -1,9 +1,12 @@
 #include "ragfs/fuse/fuse_mount.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <array>
 
+#include "ragfs/base/thread.h"
 #include "ragfs/fuse/handlers.h"
 #include "ragfs/fuse/libfuse.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
@@ -33,6 +36,26 @@ fuse_session* new_session(MountParts& parts) {
   fuse_session* const session = fuse_session_new(&arguments, &handlers, sizeof handlers, &parts);
   fuse_opt_free_args(&arguments);
   return session;
+}
+
+// Makes the kernel send the pages that were changed through mmap(), and returns the number of failures. This takes an
+// fsync() through the mount, because syncfs() does not wait for FUSE.
+size_t sync_mapped_files(const MountParts& parts) {
+  size_t failures = 0;
+  const auto sync_all = [&] {
+    // The wait for a reply is uninterruptible. If this thread kept /dev/fuse open, SIGKILL could not end the process.
+    if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
+    for (const Node& node : parts.nodes.within(PathView())) {
+      const File::Status status = node.file ? node.file->status() : File::Status();
+      if (!status.may_be_mapped || status.is_outdated) continue;
+      const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
+      const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+      if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
+      if (file && ::fsync(file.get()) != 0) ++failures;
+    }
+  };
+  if (Thread thread; thread.start("ragfs-fuse-sync", sync_all)) thread.join();
+  return failures;
 }
 
 }  // namespace
@@ -66,8 +89,8 @@ FuseMount::~FuseMount() { (void)stop(); }
 
 Result<void> FuseMount::stop() {
   if (!impl_->session) return {};
+  size_t failures = sync_mapped_files(*impl_);
   impl_->loop.stop();
-  size_t failures = 0;
   for (const Node& node : impl_->nodes.within(PathView())) {  // no handler runs, so no locks are needed
     if (node.file && node.file->is_open() && !node.file->flush_remaining(node.path)) ++failures;
   }

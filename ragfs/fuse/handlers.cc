@@ -117,6 +117,19 @@ std::optional<int64_t> wanted_mtime_ns(const struct stat& wanted, int fields) {
   return std::clamp<int64_t>(wanted.st_mtim.tv_sec, -kMaxSeconds, kMaxSeconds) * kNsPerSec + wanted.st_mtim.tv_nsec;
 }
 
+// An object store gives a touched file a new version. After an earlier touch or rename, its descriptors may belong to
+// several nodes, which must all follow.
+Result<void> set_file_mtime(MountParts& parts, const Node& node, std::optional<int64_t> mtime_ns) {
+  if (mtime_ns || !parts.tree.traits(node.path).object_store) return node.file->set_mtime(node.path, mtime_ns);
+  std::vector<Node> followers = parts.nodes.within(node.path);
+  std::erase_if(followers, [&](const Node& other) {
+    return other.id == node.id || other.path != node.path || !other.file || !other.file->can_follow(node.path);
+  });
+  if (Result<void> touched = node.file->set_mtime(node.path, mtime_ns); !touched) return touched;
+  for (const Node& follower : followers) follower.file->follow(node.path);
+  return {};
+}
+
 Result<void> set_file_attributes(fuse_req_t request, const Node& node, const struct stat& wanted, int fields,
                                  const fuse_file_info* file) {
   Result<void> done;
@@ -125,7 +138,7 @@ Result<void> set_file_attributes(fuse_req_t request, const Node& node, const str
     done = file != nullptr ? node.file->resize(node.path, size, descriptor_of(file))
                            : truncate_by_name(request, node, size);
   } else if ((fields & FUSE_SET_ATTR_MTIME) != 0) {
-    done = node.file->set_mtime(node.path, wanted_mtime_ns(wanted, fields));
+    done = set_file_mtime(parts_of(request), node, wanted_mtime_ns(wanted, fields));
   }
   return done && (fields & FUSE_SET_ATTR_MODE) != 0 ? node.file->set_mode(node.path, wanted.st_mode) : done;
 }

@@ -5,6 +5,7 @@ A child process closes the descriptors that it inherits, which uploads their fil
 
 import contextlib
 import errno
+import io
 import mmap
 import os
 import re
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from recording_proxy import RecordingProxy
 from s3_servers import minio_process
 from support import reserved_port, run, wait_until
 
@@ -91,6 +93,63 @@ def test_close_repeats_a_failed_fsync(m, failing_writes, staging, mode, expected
         assert b"N" in kept_file(m).read_bytes()
     assert (m / "f").read_bytes() == expected
     assert wait_until(lambda: not os.listdir(staging))
+
+
+class FailingProxy(RecordingProxy):
+    """While `is_failing` is set, it loses the response to a PUT of the file f, and then denies all requests for f."""
+
+    is_failing = has_lost_response = False
+
+    def __init__(self, target: str):
+        super().__init__(target)
+        proxy = self
+
+        class Handler(self.RequestHandlerClass):
+            def forward(self):
+                if proxy.is_failing and self.path.endswith("/f"):
+                    if proxy.has_lost_response:
+                        return self.send_error(403)
+                    if self.command == "PUT":
+                        proxy.has_lost_response = self.close_connection = True
+                        self.wfile = io.BytesIO()
+                return super().forward()
+
+            do_GET = do_HEAD = do_PUT = forward
+
+        self.RequestHandlerClass = Handler
+
+
+@pytest.mark.parametrize("old, other", [(b"", b""), (b"old", b""), (b"old", b"+")], ids=["new", "stored", "shared"])
+def test_append_without_a_response_is_not_repeated(minio, s3_root, mount, old, other):
+    with FailingProxy(minio) as proxy:
+        a, b = (mount(s3_root, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{proxy.port}"}) for _ in range(2))
+        if old:
+            (a / "f").write_bytes(old)
+        with contextlib.suppress(OSError), open(a / "f", "ab", 0) as file:
+            if other:
+                (b / "f").write_bytes(old + other)
+            file.write(b"1")
+            proxy.is_failing = True
+            with pytest.raises(OSError):
+                os.fsync(file)
+            proxy.is_failing = False
+            file.write(b"2")
+        assert (b / "f").read_bytes() == old + other + b"1"
+        assert wait_until(lambda: "may have been applied" in a.log()) and kept_file(a).read_bytes() == b"12"
+        assert a.stop() == b.stop() == 0
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_shutdown_saves_mapped_changes(m, failing_writes, fails):
+    data = b"new" * 1_000_000
+    (m / "f").write_bytes(bytes(len(data)))
+    with open(m / "f", "r+b", 0) as file:
+        mapped = mmap.mmap(file.fileno(), 0)
+    with mapped, failing_writes() if fails else contextlib.nullcontext():
+        mapped.write(data)
+        assert (m.stop() != 0) == fails
+    saved = kept_file(m).read_text() if fails else m.ragfs("cat", "/f")
+    assert saved.count("new") == 1_000_000
 
 
 def test_failed_upload_at_shutdown_sets_the_exit_code(m, failing_writes):

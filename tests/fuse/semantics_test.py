@@ -178,6 +178,21 @@ def test_open_files_follow_renames_and_survive_removal(a, b):
 
 
 @all_backends
+def test_readers_of_a_large_file_survive_touches(root, mount):
+    def touch_changes(old_ns: int) -> bool:
+        return wait_until(lambda: os.utime(m / "f") or (m / "f").stat().st_mtime_ns > old_ns)
+
+    m, data = mount(root), os.urandom(LARGE_BYTES)
+    (m / "f").write_bytes(data)
+    with open(m / "f", "rb", 0) as first:
+        assert touch_changes((m / "f").stat().st_mtime_ns)
+        with open(m / "f", "rb", 0) as second:
+            for _ in range(2):
+                assert touch_changes((m / "f").stat().st_mtime_ns)
+            assert read_uncached(first) == read_uncached(second) == data
+
+
+@all_backends
 def test_open_file_never_shows_another_version(a, b):
     (a / "small").write_bytes(b"old")
     (a / "large").write_bytes(b"o" * LARGE_BYTES)
