@@ -41,12 +41,15 @@ TEST_F(Tour, ShowsBothPassesAndChangesNothing) {
 
 TEST_F(Tour, SucceedsOnEmptyDirectory) {
   std::filesystem::remove_all(dir_.file("docs"));
-  EXPECT_EQ(ragfs({"tour"}).code, 0);
+  const Outcome outcome = ragfs({"tour"});
+  EXPECT_EQ(outcome.code, 0) << outcome.err;
+  EXPECT_TRUE(contains(outcome.out, "nothing to compare")) << outcome.out;
 }
 
 TEST_F(Tour, CountsUnreadableFilesAndContinues) {
   ASSERT_EQ(::chmod(dir_.file("docs/1/page1.md").c_str(), 0), 0);
   const Outcome outcome = ragfs({"tour"}, {.as_nobody = true});
+  EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "what to try next")) << outcome.out << outcome.err;
   EXPECT_TRUE(contains(outcome.out + outcome.err, "1 file")) << outcome.out << outcome.err;
 }

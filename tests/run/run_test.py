@@ -170,15 +170,28 @@ def test_exit_stops_before_the_server(tmp_path):
             ("Monday", "storage"), ("Monday", "cache"), ("Friday", "storage"), ("Friday", "cache")]
 
 
-@pytest.mark.integration
-def test_shows_the_requests_saved_on_s3(minio, monkeypatch):
+@pytest.fixture
+def new_prefix(minio, monkeypatch) -> str:
+    """A tree of 20 files that has no epoch record, like one that RAGFS has never used."""
     for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
         monkeypatch.setenv(f"AWS_{name}", value)
-    subprocess.run([PROGRAM, "--root", "s3://tree/run", "shell"], text=True, check=True,
-                   input="".join(f"write /{number}.md text\n" for number in range(20)))
-    with Run("--address=127.0.0.1:0", "s3://tree/run") as run:
+    subprocess.run([PROGRAM, "--root", "s3://tree", "shell"], text=True, check=True,
+                   input="".join(f"write -p /run/{number}.md text\n" for number in range(20)))
+    return "s3://tree/run"
+
+
+@pytest.mark.integration
+def test_shows_the_requests_saved_on_s3(new_prefix):
+    with Run("--address=127.0.0.1:0", new_prefix) as run:
         assert get(run.url() + "/api/v1/files?path=/7.md") == b"text"
         assert int(re.search(r"the cache saved (\d+)", run.output)[1]) >= 15, run.output  # the epoch is read too
+
+
+@pytest.mark.integration
+def test_suggested_shell_has_hits_on_s3(new_prefix):
+    output = subprocess.check_output([PROGRAM, "--root", new_prefix, "--json", "shell"], text=True,
+                                     input="cat /7.md\n" * 3 + "cache stats\n")
+    assert json.loads(output.splitlines()[-1])["hits"] > 0
 
 
 def test_rejects_invalid_arguments():

@@ -81,11 +81,11 @@ ExitCode run_line(Session& session, const std::vector<std::string>& words) {
 ExitCode run_shell(Session& session) {
   Console& console = session.console();
   if (session.in_shell()) return console.report("shell", ErrorCode::invalid_argument, "`shell` cannot be nested");
+  session.set_in_shell();  // before the instance is opened, which then caches as a server does
   const Result<const Admin*> admin = session.admin();
   if (!admin) return console.report("shell", admin.error());
   const auto control = ControlSocket::open(**admin, "ragfs shell");
   if (!control) console.warn("shell", control.error().message);
-  session.set_in_shell();
   const bool prompt = ::isatty(STDIN_FILENO) != 0 && console.out_is_terminal() && !console.json();
   if (prompt) console.err("enter commands without the leading `ragfs`; `help` lists them and `exit` quits\n");
   ExitCode code = ExitCode::ok;

@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/backend.h"
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/progress.h"
@@ -51,6 +52,18 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
     inventory.files.push_back(std::move(*path));
   }
   return inventory;
+}
+
+// A large local tree has no hits until all of its directories are watched.
+void wait_for_watchers(const Instance& instance, const Context& context) {
+  const auto is_starting = [](const CacheMountReport& mount) {
+    return mount.is_degraded && mount.coordination->reason.contains("being scanned");
+  };
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (std::ranges::any_of(instance.cache_report().mounts, is_starting)) {
+    if (deadline.expired() || context.should_stop()) return;
+    OneShotEvent().wait_until(Deadline::in_ms(20));
+  }
 }
 
 uint64_t count_s3_requests(const Instance& instance) {
@@ -101,7 +114,16 @@ void print_pass(Console& console, std::string_view name, const Pass& pass) {
       format_bytes(static_cast<uint64_t>(static_cast<double>(pass.bytes) / seconds)), hit_rate_percent(pass)));
 }
 
-void print_requests(Console& console, const Pass& cold, const Pass& warm) {
+double speedup(const Pass& cold, const Pass& warm) {
+  return static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns);
+}
+
+void print_passes(Console& console, const Pass& cold, const Pass& warm) {
+  if (cold.files == 0) return console.line("reading    no files, so there is nothing to compare");
+  console.line(fmt::format("reading    {} sequentially, twice", format_quantity(cold.files, "file", "files")));
+  print_pass(console, "cold", cold);
+  print_pass(console, "warm", warm);
+  console.line(fmt::format("           the warm pass was {:.1f}x as fast as the cold pass", speedup(cold, warm)));
   if (cold.s3_requests == 0)
     return console.line("           (from the backend, which may use the kernel's page cache)");
   const uint64_t saved = cold.s3_requests - std::min(cold.s3_requests, warm.s3_requests);
@@ -155,11 +177,17 @@ void print_cache(Console& console, const CacheReport& report) {
   console.line(fmt::format("cache      {}, provider {}, breaker {}{}", report.on ? "on" : "off", report.provider,
                            report.state,
                            dram_bytes < 0 ? "" : ", holds " + format_bytes(static_cast<uint64_t>(dram_bytes))));
+  for (const CacheMountReport& mount : report.mounts) {
+    if (!mount.is_degraded) continue;
+    console.line(escape_for_terminal(
+        fmt::format("           every read in {} asks the backend: {}", mount.path, mount.coordination->reason)));
+  }
 }
 
 }  // namespace
 
 ExitCode run_tour(Session& session, const TourOptions& options) {
+  session.set_long_running();  // cache as a server does, which includes creating a missing epoch record
   return with_instance(session, "tour", [&](Instance& instance, const Context& context) {
     Console& console = session.console();
     TreeOptions tree_options;
@@ -171,9 +199,9 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     if (!entries) return report_path_error(session, "tour", PathView(), entries.error());
     const Inventory inventory = take_inventory(*entries, options);
     if (!console.json()) print_inventory(console, session.source(), inventory);
+    wait_for_watchers(instance, context);
     const Pass cold = read_every_file(session, instance, inventory, "cold");
     const Pass warm = read_every_file(session, instance, inventory, "warm");
-    const double speedup = static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns);
     if (console.json()) {
       Json json = json_with_name("source", session.source());
       json["files"] = inventory.total_files;
@@ -181,22 +209,17 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
       json["bytes"] = inventory.bytes;
       json["cold"] = pass_json(cold);
       json["warm"] = pass_json(warm);
-      json["speedup"] = json_number(speedup);
+      json["speedup"] = json_number(speedup(cold, warm));
       console.print_json(std::move(json));
     } else {
-      console.line(fmt::format("reading    {} sequentially, twice", format_quantity(cold.files, "file", "files")));
-      print_pass(console, "cold", cold);
-      print_pass(console, "warm", warm);
-      console.line(
-          fmt::format("           the warm pass (from the cache) was {:.1f}x as fast as the cold pass", speedup));
-      print_requests(console, cold, warm);
+      print_passes(console, cold, warm);
       print_cache(console, instance.cache_report());
       print_next_steps(session);
     }
     const uint64_t failed = std::max(cold.failed, warm.failed);
     if (failed == 0) return ExitCode::ok;
     console.warn("tour", fmt::format("{} could not be read", format_quantity(failed, "file", "files")));
-    return ExitCode::io;
+    return failed < cold.files ? ExitCode::ok : ExitCode::io;  // one private file must not stop ./run
   });
 }
 
