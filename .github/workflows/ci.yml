@@ -36,12 +36,15 @@ jobs:
     steps:
       - run: |
           apt-get update
-          apt-get install --yes --no-install-recommends ca-certificates ccache gcovr git zstd
+          apt-get install --yes --no-install-recommends ca-certificates ccache curl gcovr git zstd
           git config --system safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # fsx and pjdfstest need a newer Rust than Debian 12 has.
+      - if: matrix.part != 'ci'
+        uses: dtolnay/rust-toolchain@stable
       - uses: actions/cache@v4
         with:
           path: ${{ env.CCACHE_DIR }}
