@@ -78,11 +78,13 @@ class MirroredFileSystem final : public FileSystemWrapper {
 
  private:
   // A rejected call is not reported: its path may be one that the mirror could never read either.
+  // In S3, a move or a recursive removal can end with lock_conflict or would_block after its first steps.
   template <typename R>
   R report(R result, std::initializer_list<PathView> paths, ChangeScope scope = ChangeScope::path) const {
     constexpr ErrorCode kMayHaveApplied[] = {
-        ErrorCode::io,   ErrorCode::network,   ErrorCode::timeout,          ErrorCode::internal,
-        ErrorCode::full, ErrorCode::cancelled, ErrorCode::cache_not_updated};
+        ErrorCode::io,         ErrorCode::network,   ErrorCode::timeout,           ErrorCode::internal,
+        ErrorCode::full,       ErrorCode::cancelled, ErrorCode::cache_not_updated, ErrorCode::lock_conflict,
+        ErrorCode::would_block};
     if (result.has_value() || std::ranges::count(kMayHaveApplied, result.error().code) > 0) {
       for (const PathView path : paths) sink_(path, scope);
     }

@@ -11,6 +11,8 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/mirror/mirrored_file_system.h"
+#include "tests/support/fake_file_system.h"
 #include "tests/support/hooks/pause_points.h"
 #include "tests/support/local_tree.h"
 
@@ -297,6 +299,20 @@ TEST_F(Mirroring, RejectsOverlappingStorage) {
   EXPECT_EQ(kind(config.validate()), "ok");
   mount.backups[1].s3.prefix = "a/b";
   EXPECT_EQ(kind(config.validate()), "config");
+}
+
+TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
+  const auto paths_reported_after = [&](ErrorCode code) {
+    const auto primary = std::make_shared<FakeFileSystem>();
+    primary->set_hook([code](std::string_view, PathView) { return std::optional(fail(code, "stopped").error()); });
+    int paths = 0;
+    MirroredFileSystem mirrored(primary, [&](PathView, ChangeScope) { ++paths; });
+    EXPECT_FALSE(mirrored.rename(ctx, P("/from"), P("/to")).has_value());
+    return paths;
+  };
+  EXPECT_EQ(paths_reported_after(ErrorCode::lock_conflict), 2);
+  EXPECT_EQ(paths_reported_after(ErrorCode::would_block), 2);
+  EXPECT_EQ(paths_reported_after(ErrorCode::invalid_path), 0);
 }
 
 TEST_F(Mirroring, ReadsTheKeysOfOvConf) {
