@@ -142,11 +142,13 @@ class Prefix:
         with urllib.request.urlopen(urllib.request.Request(url, data, method=method), timeout=TIMEOUT_S) as reply:
             return reply.read()
 
-    def _names(self) -> list[str]:
-        with urllib.request.urlopen(f"{self._bucket}?list-type=2&prefix={self.name}/", timeout=TIMEOUT_S) as reply:
+    def _names(self, after: str = "") -> list[str]:
+        query = urllib.parse.urlencode({"list-type": 2, "prefix": f"{self.name}/", "start-after": after})
+        with urllib.request.urlopen(f"{self._bucket}?{query}", timeout=TIMEOUT_S) as reply:
             page = ElementTree.parse(reply)
-        assert page.findtext("{*}IsTruncated") == "false"
-        return [key.text.partition("/")[2] for key in page.iterfind("{*}Contents/{*}Key")]
+        keys = [key.text for key in page.iterfind("{*}Contents/{*}Key")]
+        rest = self._names(keys[-1]) if page.findtext("{*}IsTruncated") == "true" else []
+        return [key.partition("/")[2] for key in keys] + rest
 
     def stored(self) -> dict[str, bytes]:
         return {name: self._request("GET", name) for name in self._names() if name and not name.endswith("/")}

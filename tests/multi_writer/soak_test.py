@@ -1,6 +1,7 @@
-"""Two servers on different hosts share a bucket and a Redis log, under mixed load and repeated faults.
+"""Two servers and a FUSE mount on three hosts share a bucket, a Redis log and a backup, under load and repeated faults.
 
-No read may be wrong, no write may be lost, and the servers' memory, threads and descriptors must not grow.
+No read may be wrong, no write may be lost, and the memory, threads and descriptors of these nodes must not grow.
+At the end, the backup must equal the primary.
 The test takes 30 minutes with RAGFS_TEST_FULL=1, and otherwise 40 seconds. RAGFS_SOAK_SECONDS sets another length.
 """
 
@@ -16,8 +17,10 @@ from pathlib import Path
 
 import pytest
 
+from fuse_mount import Mount
 from hosts import Host, Link
 from http_workload import ROOT, Workload
+from mirrored import Prefix, files_of, make_public
 from nodes import port_of
 from ragfs_server import Server
 from s3_servers import KEY, SECRET
@@ -31,38 +34,64 @@ ROUND_S = 15 if IS_LONG else 3
 ROUNDS = max(12, SECONDS // ROUND_S)
 FAULT_S = 2.5  # longer than every lease
 RECOVERY_S = 600  # repeated failures of the log can suspend it for five minutes
+# Only the next comparison, after five minutes, repairs a request that took effect late. That is rare in a short run.
+BACKUP_DELAY_S = 600 if IS_LONG else 120
 MIN_HIT_RATIO = 0.5
+MAX_FAILED = {"reads": 0.05, "mutations": 0.3}  # the share on each node; all moves fail while the log is suspended
 # The allowed growth from the second to the last quarter of the run. A short run ends before all pools are full.
 MAX_GROWTH = ({"RSS, MiB": 12, "threads": 8, "descriptors": 16} if IS_LONG
               else {"RSS, MiB": 32, "threads": 32, "descriptors": 48})
+# Each of glibc's arenas keeps a few MiB once it has held a large file. With many arenas, that looks like a slow leak.
+ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "S3_SECRET": SECRET}
 SERIES = {"hits": "ragfs_cache_file_hit_total", "misses": "ragfs_cache_file_miss_total",
           "version checks": "ragfs_cache_revalidated_total", "disk hits": "ragfs_store_disk_hits_total",
           "corrupt disk records": "ragfs_store_disk_corrupt_records_total", "S3 retries": "ragfs_s3_retries_total",
-          "epoch changes": "ragfs_cache_coordination_epoch_changes_total"}
+          "epoch changes": "ragfs_cache_coordination_epoch_changes_total",
+          "backup errors": "ragfs_multiwrite_errors_total"}
+
+
+def s3_settings(storage: Prefix, max_calls: int) -> dict:
+    """With the default limits, each burst would change the number of pooled connections by more than MAX_GROWTH."""
+    return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": storage.name, "endpoint": storage.parameters["endpoint"],
+                                   "access_key_id": KEY, "secret_access_key_env": "S3_SECRET",
+                                   "max_calls": max_calls, "max_parallel": 2}}
 
 
 class Deployment:
-    """The servers and their dependencies. Each fault is a method that returns when the fault has ended."""
+    """The nodes and their dependencies. Each fault is a method that returns when the fault has ended."""
 
-    def __init__(self, stack: contextlib.ExitStack, endpoint: str, redis, seed: int):
+    def __init__(self, stack: contextlib.ExitStack, endpoint: str, redis, home: Path, seed: int):
         self._stack, self._redis = stack, redis
-        self._s3_link, self._redis_link = (stack.enter_context(Link(port)) for port in (port_of(endpoint), redis.port))
+        self._s3_link, backup_link, self._redis_link = (
+            stack.enter_context(Link(port)) for port in (port_of(endpoint), port_of(endpoint), redis.port))
+        make_public(endpoint)
+        self.primary, self.backup = Prefix(endpoint, self._s3_link), Prefix(endpoint, backup_link)
+        self._tree = {"path": ROOT, **s3_settings(self.primary, max_calls=8),
+                      "backups": [{"name": "b", **s3_settings(self.backup, max_calls=4)}]}
         # Small caches and thread pools reach their limits during the warm-up.
+        self._cache = {"prefetch": {"concurrency": 4},
+                       "coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
         disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB"}
         self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
                         self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk})]
-        self.load = Workload(self.servers, seed)
-        self._victims = itertools.cycle(self.servers)
+        self.mount = self.start_mount(home, embedded={"dram_bytes": "4MiB", "disk": disk})
+        self._disks = [home / "disk", *(server.home / "disk" for server in self.servers)]
+        self.nodes = {"mount": self.mount, "server 1": self.servers[0], "server 2": self.servers[1]}
+        self.load = Workload(list(self.nodes.values()), seed)
+        self._victims = itertools.cycle(self.nodes.values())
+
+    def start_mount(self, home: Path, **cache) -> Mount:
+        """Uses the real host, so that all threads of the test see the mount."""
+        (home / "disk").mkdir(parents=True)
+        config = home / "ragfs.yaml"
+        config.write_text("storage: " + json.dumps({"agfs": {"mounts": [self._tree], "cache": self._cache | cache}}))
+        return self._stack.enter_context(Mount(["-c", config], home / "mount", env=ENVIRONMENT))
 
     def start_server(self, **cache) -> Server:
         host = self._stack.enter_context(Host())
-        s3 = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{self._s3_link.port}", "access_key_id": KEY,
-              "secret_access_key_env": "S3_SECRET"}
-        cache["prefetch"] = {"concurrency": 4}
-        cache["coordination"] = {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}
         server = self._stack.enter_context(host.call(
-            Server, mounts=f"      - {json.dumps({'path': ROOT, 'type': 's3fs', 's3': s3})}\n", cache=json.dumps(cache),
-            environment={**host.variables, "S3_SECRET": SECRET}, before=lambda home: (home / "disk").mkdir()))
+            Server, mounts=f"      - {json.dumps(self._tree)}\n", cache=json.dumps(self._cache | cache),
+            environment=host.variables | ENVIRONMENT, before=lambda home: (home / "disk").mkdir()))
         assert server.url, server.start_error
         self._stack.push(lambda error, *_: print(f"Server log:\n{server.stderr()[-4000:]}") if error else None)
         return server
@@ -91,21 +120,21 @@ class Deployment:
         time.sleep(FAULT_S / 5)
         self._s3_link.heal()
 
-    def pause_server(self) -> None:
-        self.load.paused = server = next(self._victims)
-        server.process.send_signal(signal.SIGSTOP)
+    def pause_node(self) -> None:
+        self.load.paused = node = next(self._victims)
+        node.process.send_signal(signal.SIGSTOP)
         try:
             time.sleep(FAULT_S)
         finally:
-            server.process.send_signal(signal.SIGCONT)
+            node.process.send_signal(signal.SIGCONT)
             self.load.paused = None
 
-    def reload_servers(self) -> None:
-        for server in self.servers:
-            server.process.send_signal(signal.SIGHUP)
+    def reload_nodes(self) -> None:
+        for node in self.nodes.values():
+            node.process.send_signal(signal.SIGHUP)
 
     def damage_cache_files(self) -> None:
-        for file in (file for server in self.servers for file in (server.home / "disk").rglob("*")):
+        for file in (file for disk in self._disks for file in disk.rglob("*")):
             with contextlib.suppress(FileNotFoundError, IsADirectoryError), open(file, "r+b") as opened:
                 for offset in range(10_000, file.stat().st_size - 8, 100_000):
                     os.pwrite(opened.fileno(), os.urandom(8), offset)
@@ -131,8 +160,8 @@ class Deployment:
 
     def schedule(self) -> list:
         """The fault of each round. Redis fails rarely, because each failure doubles the time without a log."""
-        frequent = [self.fail_s3_requests, self.delay_s3_requests, self.pause_server, self.damage_cache_files,
-                    self.drop_s3_connections, self.reload_servers]
+        frequent = [self.fail_s3_requests, self.delay_s3_requests, self.pause_node, self.damage_cache_files,
+                    self.drop_s3_connections, self.reload_nodes]
         rare = [self.restart_redis, self.pause_redis, self.flush_redis, self.drop_redis_connections]
         faults = list(itertools.islice(itertools.cycle(frequent), ROUNDS))
         for number, fault in enumerate(rare if IS_LONG else rare[:1]):
@@ -150,6 +179,16 @@ class Deployment:
                 return
             assert time.monotonic() < deadline, f"too few hits: {window}"
 
+    def check_backup(self) -> None:
+        """Waits for the running mirrors. A new server would hide their mistakes, because it compares the trees."""
+        started = time.monotonic()
+        while not (report := self.mount.json("backup", "verify", code=None)).get("equal"):
+            assert time.monotonic() < started + BACKUP_DELAY_S, report
+            time.sleep(5)
+        print(f"the backup is equal after {time.monotonic() - started:.0f} s: {report['backups']}")
+        originals, copies = files_of(self.primary), files_of(self.backup)
+        assert originals and not {name for name, _ in originals.items() ^ copies.items()}
+
 
 def hit_ratios(counters: Counter) -> tuple[float, float]:
     """The shares of file reads that were served from the cache: all, and those that needed no version check."""
@@ -157,66 +196,86 @@ def hit_ratios(counters: Counter) -> tuple[float, float]:
     return (counters["hits"] + counters["version checks"]) / reads, counters["hits"] / reads
 
 
-def descriptors(server: Server) -> int:
+def descriptors(process: Path) -> int:
     """Omits one descriptor for each existing file of the disk tier, because their number varies with the load."""
     targets = []
-    for link in Path(f"/proc/{server.process.pid}/fd").iterdir():
+    for link in (process / "fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             targets.append(os.readlink(link))
     return len(targets) - len({target for target in targets if target.endswith(".data")})
 
 
-def resources(server: Server) -> dict:
-    assert server.alive()
-    return {"RSS, MiB": server.memory_bytes() / 2**20, "descriptors": descriptors(server),
-            "threads": len(list(Path(f"/proc/{server.process.pid}/task").iterdir()))}
+def resources(node: Server | Mount) -> dict:
+    assert node.process.poll() is None
+    process = Path(f"/proc/{node.process.pid}")
+    return {"RSS, MiB": int((process / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20,
+            "descriptors": descriptors(process), "threads": len(list((process / "task").iterdir()))}
 
 
-def growing_resources(samples: list[list[dict]]) -> list[str]:
-    """Takes resources() by round and server, and prints the median of each quarter. The first is the warm-up."""
+def growing_resources(node_names, samples: list[list[dict]]) -> list[str]:
+    """Takes resources() by round and node, and prints the median of each quarter. The first is the warm-up."""
     growing = []
-    for number, rounds in enumerate(zip(*samples), start=1):
+    for node_name, rounds in zip(node_names, zip(*samples)):
         for name, limit in MAX_GROWTH.items():
             values = [sample[name] for sample in rounds]
             medians = [statistics.median(values[len(values) * part // 4:len(values) * (part + 1) // 4])
                        for part in range(4)]
-            line = f"server {number}, {name}, by quarter: {', '.join(f'{median:.1f}' for median in medians)}"
+            line = f"{node_name}, {name}, by quarter: {', '.join(f'{median:.1f}' for median in medians)}"
             print(f"{line}; maximum {max(values):.1f}")
             if medians[3] - medians[1] > limit:
                 growing.append(line)
     return growing
 
 
-def test_soak(minio, redis):
-    with contextlib.ExitStack() as stack:
-        soak(Deployment(stack, minio, redis, stress_seed(1)))
-
-
-def soak(deployment: Deployment) -> None:
-    load, samples, faults = deployment.load, [], deployment.schedule()
-    load.populate()
-    deployment.wait_for_hits()
-    started = time.monotonic()
-    for number, inject in enumerate(faults, start=1):
+def run_rounds(deployment: Deployment) -> list[list[dict]]:
+    """Returns resources() by round and node."""
+    load, backup_link, samples = deployment.load, deployment.backup.link, []
+    for number, inject in enumerate(deployment.schedule(), start=1):
+        is_backup_down = number % 7 in (3, 4)  # with this period, the outages overlap each of the frequent faults
         with load.running():
             end = time.monotonic() + ROUND_S
             time.sleep(ROUND_S / 10)
+            (backup_link.cut if is_backup_down else backup_link.heal)()
             inject()
             time.sleep(max(0, end - time.monotonic()))
-        samples.append([resources(server) for server in deployment.servers])
-        print(f"round {number} of {ROUNDS}, {inject.__name__}: {dict(load.counts)}; RSS/descriptors/threads:",
+        samples.append([resources(node) for node in deployment.nodes.values()])
+        print(f"round {number} of {ROUNDS}, {inject.__name__}{', backup down' if is_backup_down else ''}:",
+              f"{load.totals()}; RSS/descriptors/threads:",
               *("/".join(f"{value:.0f}" for value in sample.values()) for sample in samples[-1]), flush=True)
-    deployment.wait_for_hits()
-    counters = deployment.counters()
-    for server in [*deployment.servers, deployment.start_server(enabled=False)]:  # the last finds lost writes
-        load.read_all(server)
+    backup_link.heal()
+    return samples
 
+
+def test_soak(minio, redis, tmp_path):
+    with contextlib.ExitStack() as stack:
+        soak(Deployment(stack, minio, redis, tmp_path / "fuse", stress_seed(1)))
+
+
+def soak(deployment: Deployment) -> None:
+    load, nodes = deployment.load, deployment.nodes
+    load.populate(deployment.servers[0])
+    deployment.wait_for_hits()
+    started = time.monotonic()
+    growing = growing_resources(nodes, run_rounds(deployment))
+    deployment.wait_for_hits()
+    counters, mount_stats = deployment.counters(), deployment.mount.json("stats")
     cached, unchecked = hit_ratios(counters)
-    print(f"{time.monotonic() - started:.0f} s, {ROUNDS} faults, {dict(load.counts)}: no wrong read, no lost write")
-    print(f"hit ratio {cached:.3f}, without a version check {unchecked:.3f}; {dict(counters)}")
-    assert not growing_resources(samples)
+    print(f"servers: hit ratio {cached:.3f}, without a version check {unchecked:.3f}; {dict(counters)}")
+    print(f"mount: hit ratio {mount_stats['hit_ratio']:.3f}; {mount_stats['fuse']}")
+    for name, node in nodes.items():
+        print(f"{name}: {dict(load.counts[node])}; last failure: {load.last_failures.get(node)}")
+        load.read_all(node)
+    deployment.check_backup()
+    load.read_all(deployment.start_server(enabled=False))  # finds lost writes
+    print(f"{time.monotonic() - started:.0f} s, {ROUNDS} faults, {load.totals()}: no wrong read, no lost write")
+
+    assert [node.stop() for node in nodes.values()] == [0, 0, 0]
+    assert not load.unexpected
+    assert not growing
     assert (unchecked if IS_LONG else cached) >= MIN_HIT_RATIO
-    assert load.counts["failures"] <= 0.05 * load.counts.total(), load.last_failure
-    effects = ["disk hits", "epoch changes", *(["S3 retries", "corrupt disk records"] if IS_LONG else [])]
+    assert mount_stats["hit_ratio"] >= MIN_HIT_RATIO or not IS_LONG
+    for counts, (kind, share) in itertools.product(load.counts.values(), MAX_FAILED.items()):
+        assert counts[f"failed {kind}"] < share * (counts[kind] + counts[f"failed {kind}"])
+    effects = ["disk hits", "epoch changes", "backup errors"]
+    effects += ["S3 retries", "corrupt disk records"] if IS_LONG else []
     assert all(counters[name] for name in effects), "a fault had no effect, or the disk tier was not used"
-    assert [server.stop() for server in deployment.servers] == [0, 0]
