@@ -39,6 +39,8 @@ jobs:
           apt-get install --yes --no-install-recommends ca-certificates ccache curl gcovr git zstd
           git config --system safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the upgrade test builds the previous release
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

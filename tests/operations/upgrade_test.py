@@ -1,0 +1,247 @@
+"""Checks docs/operations/upgrade.md with the real program of the previous release."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+from urllib.parse import quote, urlencode
+
+import pytest
+
+from previous_release import build_previous_release
+from recording_proxy import RecordingProxy
+from roots import make_tree, ragfs, s3_root  # noqa: F401 (a fixture)
+from support import BUILD, ROOT, run, wait_until
+
+pytestmark = pytest.mark.full
+
+NEW = BUILD / "ragfs"
+INVALID_CONFIG = 3  # exit code
+CHINESE = "/\u8d44\u6599/\u8bf4\u660e.md"
+CHANGING = ["/docs/.abstract.md", "/docs/C++ 100%?.md", CHINESE, "/large"]
+UNCHANGED = [f"/unchanged/{number}.bin" for number in range(60)]  # together larger than the memory tier
+
+
+@pytest.fixture(scope="module")
+def old() -> Path:
+    return build_previous_release()
+
+
+class Server:
+    """A running `ragfs serve`. Its mutations update `tree`: the content of each file, or None for a directory."""
+
+    def __init__(self, process: subprocess.Popen, tree: dict):
+        self.process, self.tree = process, tree
+        self.url = json.loads(process.stdout.readline())["url"]
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def call(self, method: str, route: str, body: bytes | None = None, **query) -> bytes:
+        url = f"{self.url}/api/v1/{route}?{urlencode(query, quote_via=quote)}"
+        request = urllib.request.Request(url, body, {"Content-Type": "application/json"}, method=method)
+        with self.opener.open(request, timeout=120) as reply:
+            return reply.read()
+
+    def metric(self, name: str) -> float:
+        return float(re.search(rf"^ragfs_{name}\b.* (\S+)$", self.call("GET", "metrics").decode(), re.MULTILINE)[1])
+
+    def reads_from_cache(self) -> float:
+        return self.metric("cache_file_hit_total") + self.metric("cache_revalidated_total")
+
+    def mode(self) -> str:
+        return json.loads(self.call("GET", "cache/stats"))["coordination"]["/"]["mode"]
+
+    def read(self, path: str) -> bytes:
+        return self.call("GET", "files", path=path)
+
+    def write(self, path: str, content: bytes | None) -> None:
+        if content is None:
+            self.call("POST", "directories", path=path)
+        else:
+            self.call("PUT", "files", content, path=path)
+        self.tree[path] = content
+
+    def create_tree(self) -> None:
+        for path in ("/docs", "/unchanged", "/empty", "/empty/nested", os.path.dirname(CHINESE)):
+            self.write(path, None)
+        sizes = {"/zero": 0, "/log": 10, "/moving": 10, **dict.fromkeys(CHANGING, 500), "/large": 6 << 20}
+        for path, size in {**sizes, **dict.fromkeys(UNCHANGED, 40_000)}.items():
+            self.write(path, os.urandom(size))
+
+    def change_tree(self) -> None:
+        """Overwrites files without changing their sizes, appends to one file and moves another."""
+        for path in CHANGING:
+            self.write(path, os.urandom(len(self.tree[path])))
+        self.call("PUT", "files", b"line", path="/log", append="true")
+        self.tree["/log"] += b"line"
+        [path] = [path for path in self.tree if path.startswith("/moving")]
+        self.call("POST", "rename", json.dumps({"newPath": path + "x"}).encode(), path=path)
+        self.tree[path + "x"] = self.tree.pop(path)
+
+    def sizes_below(self, directory: str) -> dict:
+        sizes = {}
+        for entry in json.loads(self.call("GET", "directories", path=directory))["files"]:
+            path = os.path.join(directory, entry["name"])
+            sizes |= {path: None, **self.sizes_below(path)} if entry["isDir"] else {path: entry["size"]}
+        return sizes
+
+    def check_files(self, paths) -> None:
+        assert [path for path in paths if self.read(path) != self.tree[path]] == []
+
+    def check_tree(self) -> None:
+        files = {path: len(content) for path, content in self.tree.items() if content is not None}
+        self.check_files(files)
+        [moved] = [path for path in files if path.startswith("/moving")]
+        with pytest.raises(urllib.error.HTTPError, match="404"):
+            self.read(moved[:-1])
+        listed = self.sizes_below("/")
+        listed.pop("/backend_meta.json", None)
+        assert listed == dict.fromkeys(self.tree) | files
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+@pytest.fixture
+def serve():
+    """Runs a program during a `with` block. All servers of a test expect the same tree."""
+    tree = {}
+
+    @contextlib.contextmanager
+    def serving(program: Path, config: Path):
+        command = [program, "-c", config, "--json", "serve", "--address", "127.0.0.1:0"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+            try:
+                yield Server(process, tree)
+                if process.returncode is None:
+                    process.terminate()
+                    assert process.wait(120) == 0
+            finally:
+                process.kill()
+
+    return serving
+
+
+@pytest.fixture
+def proxy(minio, s3_root):
+    with RecordingProxy(minio) as recording:
+        yield recording
+
+
+def s3_mount(proxy, prefix: str) -> dict:
+    endpoint = f"http://127.0.0.1:{proxy.port}"
+    return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "endpoint": endpoint, "part_bytes": "5MiB"}}
+
+
+def write_config(file: Path, mount: dict, **sections) -> Path:
+    file.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", **mount}], **sections}}))
+    return file
+
+
+@pytest.mark.parametrize("stop", ["stopped", "killed"])
+@pytest.mark.parametrize("storage", ["s3", "s3-slash-prefix", "s3-encrypted", "sqlite", "local-encrypted"])
+def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, storage, stop, tmp_path, request):
+    sent, sections = [], {}
+    if storage.startswith("s3"):
+        proxy = request.getfixturevalue("proxy")
+        sent = proxy.requests
+        mount = s3_mount(proxy, {"s3": "", "s3-slash-prefix": "/team/", "s3-encrypted": "some/prefix"}[storage])
+    elif storage == "sqlite":
+        mount = {"type": "sqlfs", "sql": {"db_path": "files.db", "max_file_bytes": "8MiB"}}
+    else:
+        mount = {"type": "localfs", "local_dir": str(make_tree(tmp_path / "files", {}))}
+    if storage.endswith("encrypted"):
+        (tmp_path / "root.key").touch(0o600)
+        (tmp_path / "root.key").write_text(os.urandom(32).hex())
+        sections["encryption"] = {"root_key_file": "root.key"}
+    embedded = {"dram_bytes": "1MiB", "disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}}
+    cache = {"embedded": embedded, "operation_timeout_ms": 5000}
+    config = write_config(tmp_path / "ragfs.yaml", mount, cache=cache, **sections)
+    uncached = write_config(tmp_path / "uncached.yaml", mount, cache={"enabled": False}, **sections)
+    reusable = len(UNCHANGED) if stop == "stopped" else len(UNCHANGED) // 2  # a kill loses the memory tier
+
+    for start, program in enumerate([old, NEW, old, NEW]):
+        print(f"start {start}: {program}")
+        with serve(program, config) as server:
+            if start == 0:
+                server.create_tree()
+                if mount["type"] == "localfs":  # an entry is reusable only if it was filled 2 s after the write
+                    time.sleep(2.1)
+                    server.call("POST", "cache/flush")
+            else:
+                sent.clear()
+                server.check_files(UNCHANGED)
+                assert server.metric("store_disk_hits_total") >= reusable
+                assert server.reads_from_cache() >= reusable
+                downloads = {path for method, path, _ in list(sent) if method == "GET" and path.endswith(".bin")}
+                assert len(downloads) <= len(UNCHANGED) - reusable
+                server.check_tree()
+                server.change_tree()
+            server.check_tree()
+            assert server.metric("store_disk_corrupt_records_total") == 0
+            assert server.metric("store_disk_quarantined_buckets_total") == 0
+            if stop == "killed":
+                assert wait_until(lambda: server.metric("store_disk_queue_objects") == 0)
+                server.kill()
+        with serve(program, uncached) as server:  # makes entries on the disk stale
+            server.change_tree()
+
+
+@pytest.mark.parametrize("mode", ["host", "redis"])
+def test_each_version_reads_the_writes_of_the_other_at_once(old, serve, mode, proxy, tmp_path, request):
+    cache = {"operation_timeout_ms": 5000}
+    if mode == "redis":
+        cache |= {"provider": "redis", "redis": {"endpoints": [request.getfixturevalue("redis").url]}}
+    config = write_config(tmp_path / "ragfs.yaml", s3_mount(proxy, "team"), cache=cache)
+    with serve(old, config) as first:
+        first.create_tree()
+        with serve(NEW, config) as second:
+            for writer, reader in [(first, second), (second, first)] * 2:
+                reader.check_tree()
+                hits = reader.metric("cache_file_hit_total")
+                writer.change_tree()
+                reader.check_tree()
+                assert reader.metric("cache_file_hit_total") - hits >= len(UNCHANGED) // 2
+            assert first.mode() == second.mode() == mode
+
+
+def test_an_sqlite_queue_keeps_its_messages(old, serve, tmp_path):
+    config = write_config(tmp_path / "ragfs.yaml", {"type": "queuefs", "queue": {"db_path": "queue.db"}})
+    with serve(old, config) as server:
+        server.write("/jobs", None)
+        for number in range(4):
+            server.write("/jobs/enqueue", f"job {number}".encode())
+    for number, program in enumerate([old, NEW, old]):
+        with serve(program, config) as server:
+            done, unacknowledged = (json.loads(server.read("/jobs/dequeue")) for _ in range(2))
+            assert [done["data"], unacknowledged["data"]] == [f"job {number}", f"job {number + 1}"]
+            server.write("/jobs/ack", done["id"].encode())
+            server.kill()
+
+
+def defaults(program: Path) -> dict[str, str]:
+    """Maps the full name of each setting to its default, as YAML."""
+    return {f"{section}.{key}": default.strip(" `")
+            for section, table in re.findall(r"^### `(\S+)`(.*?)(?=^### |\Z)", run([program, "config", "keys"]),
+                                             re.MULTILINE | re.DOTALL)
+            for key, default in re.findall(r"^\| `(\w+)` \|(.*?)\|", table, re.MULTILINE)}
+
+
+def test_changed_settings_are_documented_and_removed_ones_are_errors(old, tmp_path):
+    before, after = defaults(old), defaults(NEW)
+    assert len(before) > 100
+    page = (ROOT / "docs/operations/upgrade.md").read_text()
+    changed = [key for key in before if before[key] != after.get(key)]
+    assert [key for key in changed if f"`{key.rpartition('.')[2]}`" not in page] == []
+    for key in before.keys() - after.keys():
+        text = before[key]
+        for name in reversed(key.split(".")):
+            text = f"{{{name[:-2]}: [{text}]}}" if name.endswith("[]") else f"{{{name}: {text}}}"
+        (tmp_path / "ragfs.yaml").write_text("---\n" + text)
+        errors = ragfs("config", "check", tmp_path / "ragfs.yaml", code=INVALID_CONFIG).stderr
+        assert re.search(re.escape(key.replace("[]", "[0]")) + ".*removed", errors), errors
