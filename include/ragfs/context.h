@@ -73,6 +73,8 @@ struct Context {
 
   // The call is speculative: objects that it caches must not evict objects that have been used.
   bool is_prefetch = false;
+  // read_dir() may prefetch the abstracts of the subdirectories. OpenViking reads them next; ls and find do not.
+  bool prefetch_abstracts = true;
 
   // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
   bool expects_absent = false;

@@ -312,7 +312,9 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
   }
   Result<SharedListing> listing = list(ctx, path);
   if (!listing) return std::unexpected(std::move(listing.error()));
-  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass_cache) read_ahead_->on_listing(path, *listing);
+  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass_cache) {
+    read_ahead_->on_listing(ctx, path, *listing);
+  }
   return **listing;
 }
 
@@ -325,7 +327,9 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
   mount_.track_read(path, ObjectKind::listing);
   count_listing_hit(path);
   std::vector<FileInfo> entries = view->entries();
-  if (read_ahead_ != nullptr) read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries));
+  if (read_ahead_ != nullptr) {
+    read_ahead_->on_listing(ctx, path, std::make_shared<const std::vector<FileInfo>>(entries));
+  }
   return entries;
 }
 

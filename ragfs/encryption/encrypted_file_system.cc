@@ -168,7 +168,7 @@ Result<void> EncryptedFileSystem::check_storage() {
 }
 
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
-                                                    std::shared_ptr<FileSystem> backend,
+                                                    const std::shared_ptr<FileSystem>& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path) {
   if (keys != nullptr) {
     const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::system_account;

@@ -118,7 +118,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 // result is a wrapper that repeats this check before it first uses a file.
 // Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage,
-                                                    std::shared_ptr<FileSystem> backend,
+                                                    const std::shared_ptr<FileSystem>& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path);
 
 }  // namespace ragfs

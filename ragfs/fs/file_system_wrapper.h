@@ -25,8 +25,6 @@ constexpr Operation operation_of(ReadCall call) {
 template <typename Derived>
 class ForwardingFileSystem : public FileSystem {
  public:
-  explicit ForwardingFileSystem(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)) {}
-
   FileSystem& inner() const { return *inner_; }
 
   const FileSystemTraits& traits() const override { return inner_->traits(); }
@@ -181,6 +179,9 @@ class ForwardingFileSystem : public FileSystem {
   const std::shared_ptr<FileSystem> inner_;
 
  private:
+  friend Derived;
+  explicit ForwardingFileSystem(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)) {}
+
   Derived& self() { return static_cast<Derived&>(*this); }
 };
 

@@ -97,6 +97,7 @@ bool is_valid_utf8(std::string_view text) {
   UChar32 code = 0;
   for (size_t offset = 0; offset < size && code >= 0;) {
     offset += ascii_prefix_bytes(text.substr(offset));
+    // NOLINTNEXTLINE(bugprone-inc-dec-in-conditions): inside ICU's macro
     while (offset < size && !U8_IS_SINGLE(bytes[offset]) && code >= 0) U8_NEXT(bytes, offset, size, code);
   }
   return code >= 0;

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/cache/prefetch/plain_listing.h"
 #include "ragfs/fuse/errors.h"
 
 namespace ragfs::fuse {
@@ -66,7 +65,6 @@ Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
 }
 
 Result<std::vector<FileInfo>> DirectoryReader::list(PathView path) {
-  const PlainListing without_abstracts;
   std::optional<std::vector<FileInfo>> hit = tree_.try_read_dir(path);
   const bool may_prefetch = !hit && prefetches_ && !path.is_root() && tree_.traits(path.parent()).recursive_listing;
   if (may_prefetch && exchange_recent(path.parent(), Deadline::at_ns(0))) prefetch_below(path.parent());

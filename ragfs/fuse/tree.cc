@@ -13,7 +13,8 @@ namespace ragfs::fuse {
 Context call_context(uint64_t bytes) {
   constexpr int64_t kTimeoutMs = 60'000;
   constexpr uint64_t kMinBytesPerMs = 100;
-  return {.deadline = Deadline::in_ms(kTimeoutMs + static_cast<int64_t>(bytes / kMinBytesPerMs))};
+  return {.deadline = Deadline::in_ms(kTimeoutMs + static_cast<int64_t>(bytes / kMinBytesPerMs)),
+          .prefetch_abstracts = false};
 }
 
 Tree::Tree(Instance& instance, RequestLoop& loop)

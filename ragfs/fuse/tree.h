@@ -54,7 +54,7 @@ class Tree {
   Instance& instance_;
   RequestLoop& loop_;
   const std::vector<Mount> mounts_;  // sorted by path
-  const Context hit_context_ = {};
+  const Context hit_context_ = {.prefetch_abstracts = false};
 };
 
 }  // namespace ragfs::fuse

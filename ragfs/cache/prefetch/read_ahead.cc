@@ -8,7 +8,6 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/cache/prefetch/plain_listing.h"
 
 namespace ragfs {
 namespace {
@@ -122,11 +121,11 @@ void ReadAhead::on_listing_hit(PathView path) {
   if (const auto note = unread_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
 }
 
-void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
+void ReadAhead::on_listing(const Context& ctx, PathView path, const SharedListing& listing) {
   if (!predicts_ || throttled()) return;
   if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
   if (predicts_all_) enter_scope(path);
-  if (PlainListing::is_active()) return;
+  if (!ctx.prefetch_abstracts) return;
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!try_trigger(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);

@@ -62,7 +62,7 @@ class ReadAhead {
   void on_listing_hit(PathView path);
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
-  void on_listing(PathView path, const SharedListing& listing);
+  void on_listing(const Context& ctx, PathView path, const SharedListing& listing);
   // Called before a tree walk. Returns how many of its directories on_tree() accepts, or 0 to skip that call.
   size_t begin_tree(PathView root);
   void on_tree(std::vector<Path> directories);
