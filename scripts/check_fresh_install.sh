@@ -65,6 +65,8 @@ for suite in "$@"; do
   # The examples come before ./test, whose packages would hide a missing one.
   pages=docs/getting-started
   check readme python3 tests/docs/pages.py README.md $pages/{openviking,install}.md
+  # Only pip builds this library there, and only if it did not compile everything again.
+  check reuse ls build/release/openviking/libragfs_openviking_client.a
   check first-steps bash -c ". .venv/bin/activate && python3 tests/docs/pages.py $pages/{first-steps,building}.md"
   check test ./test
 done
