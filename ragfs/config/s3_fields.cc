@@ -4,7 +4,7 @@
 
 namespace ragfs {
 
-const Section& s3_fields() {
+const Section& s3_fields() {  // NOLINT(readability-function-size): one table
   static const Section spec{
       "s3fs: the bucket that stores the files, and how to connect to it (docs/guides/s3.md).",
       {

@@ -120,8 +120,9 @@ bool IntentLock::poll(int attempt) {
   wait_interruptibly(never_set, Deadline::in_ns(static_cast<int64_t>(random_u64() % limit_ns)));
   (void)is_interrupted();  // the pause may be too short to run the check
   Result<LogReply> reply = exchange(nullptr);
-  if (reply) intent_.reply = *std::move(reply);
-  return reply.has_value();
+  if (!reply) return false;
+  intent_.reply = *std::move(reply);
+  return true;
 }
 
 std::optional<std::vector<uint64_t>> IntentLock::find_blockers(Deadline deadline) {

@@ -73,7 +73,9 @@ Result<std::string> StagedFile::keep() {
   const bool is_renamed = ::access(unsaved_path_.c_str(), F_OK) == 0;
   if (!is_renamed && ::rename(open_path_.c_str(), unsaved_path_.c_str()) != 0) return staging_error(errno, open_path_);
   const OwnedFd directory = open_private(open_path_.substr(0, open_path_.rfind('/')), O_RDONLY);
-  if (::fsync(fd_.get()) != 0 || ::fsync(directory.get()) != 0) return staging_error(errno, unsaved_path_);
+  if (::fsync(fd_.get()) != 0 || directory.get() < 0 || ::fsync(directory.get()) != 0) {
+    return staging_error(errno, unsaved_path_);
+  }
   return unsaved_path_;
 }
 

@@ -46,7 +46,7 @@ Result<std::shared_ptr<Backend>> BackupStore::backend() {
 Result<std::shared_ptr<FileSystem>> BackupStore::open(const Context& ctx, bool initialize) {
   const Result<std::shared_ptr<Backend>> opened = backend();
   if (!opened) return std::unexpected(opened.error());
-  const std::shared_ptr<FileSystem> stored = std::make_shared<BackendFileSystem>(*opened);
+  std::shared_ptr<FileSystem> stored = std::make_shared<BackendFileSystem>(*opened);
   const std::shared_ptr<const KeyRing>& keys = options_.keys;
   const Path guard_path = *Path::parse(kStorageGuardName);
   Result<Bytes> guard = stored->read(ctx, guard_path, 0, 0);

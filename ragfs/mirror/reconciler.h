@@ -27,7 +27,7 @@ class Reconciler {
   };
 
   // Borrows `trees`. `requeue` receives the paths that need another round, on any thread.
-  Reconciler(const TreePair& trees, Options options, ChangeSink requeue)
+  Reconciler(const TreePair& trees, const Options& options, ChangeSink requeue)
       : trees_(trees), options_(options), requeue_(std::move(requeue)), ownership_(trees, options.force) {}
 
   // Both methods continue after a path has failed, and return the first error.

@@ -184,7 +184,7 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
     (*works ? enforced : ignored).push_back(name);
   }
   if (enforced.empty()) enforced.emplace_back("none");
-  const std::string text = fmt::format("enforced: {}", fmt::join(enforced, ", "));
+  std::string text = fmt::format("enforced: {}", fmt::join(enforced, ", "));
   if (ignored.empty()) return text;
   return fmt::format("{}; ignored: {}. RAGFS locks instead; several hosts need cache.coordination.redis for that", text,
                      fmt::join(ignored, ", "));

@@ -325,6 +325,7 @@ LeaseManager::Hold::Hold(Hold&& other) noexcept
       of_lease_(other.of_lease_) {}
 
 const Context& LeaseManager::Hold::bound(const Context& ctx) {
+  // NOLINTNEXTLINE(bugprone-return-const-ref-from-parameter): the context outlives its mutation
   if (manager_ == nullptr || manager_->store_ == nullptr) return ctx;
   if (bound_ != nullptr) return *bound_;
   expiry_ = std::make_unique<LockExpiry>(
