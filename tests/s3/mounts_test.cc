@@ -155,15 +155,17 @@ TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
   EXPECT_EQ(count("revalidated"), kFiles - 3);
   EXPECT_LE(count_grep_requests("/s3", kFiles / 100), 2U);
 
+  // A small directory, because the search must end before its listing expires.
+  for (int i = 0; i < 40; ++i) put(fmt::format("/few/f{}.md", i), "some hay\n");
   std::string revalidating_mount = mount("/s3", config.prefix);
   revalidating_mount.insert(revalidating_mount.find("type:"), "revalidate_ms: 3000, ");
   start(revalidating_mount, cache);
-  (void)count_grep_requests("/s3", kFiles / 100);
-  put("/w/0/f0.md", "a needle\n");
+  (void)count_grep_requests("/s3/few", 0);
+  put("/few/f9.md", "a needle\n");
   const Deadline deadline = Deadline::in_ms(30'000);
-  while (read("/s3/w/0/f0.md") != "a needle\n" && !deadline.expired()) {
+  while (read("/s3/few/f9.md") != "a needle\n" && !deadline.expired()) {
   }
-  EXPECT_LE(count_grep_requests("/s3", kFiles / 100 + 1), kMaxRequests);
+  EXPECT_LE(count_grep_requests("/s3/few", 1), kMaxRequests);
 }
 
 TEST_F(S3Mounts, MetricsCountRequests) {
