@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
@@ -98,6 +99,23 @@ def test_stores_without_other_optional_features(minio, tmp_path):
             assert module_calls(url, prefix, [["read", "/local/large", 5 << 20, 2]], MEMORY_LOCKS)[0][1] == "en"
         assert objects_below(minio, f"{prefix}/to/") == {"": "", **TREE}
         assert objects_below(minio, f"{prefix}/from/") == objects_below(minio, f"{prefix}/copy/") == {}
+
+
+def test_proxy_that_closes_connections_unannounced(minio, tmp_path):
+    connection, dropped = threading.local(), []
+
+    def slow_tinyproxy(request):  # closes a connection only after the next request was sent
+        if getattr(connection, "is_used", False):
+            dropped.append(request)
+            return None
+        connection.is_used = True
+        status, headers, body = send(minio, request)
+        return status, {**headers, "via": "1.1 host (tinyproxy/1.11.1)"}, body
+
+    with endpoint(slow_tinyproxy) as url:
+        for command in (["write", "/local/d/f", "x"], ["mv", "/local/d", "/local/e"], ["rm", "-r", "/local/e"]):
+            succeeds(*cli(tmp_path, url, "p", "filesystem"), *command)
+    assert not dropped
 
 
 def test_proxies(minio, tmp_path):

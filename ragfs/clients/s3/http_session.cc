@@ -184,6 +184,10 @@ Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
   curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(limits_.connect_timeout_ms));
   curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, transfer->problem);
   set_trust_and_proxy(easy, limits_, request);
+  if (!reuses_connections_) {
+    curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
+    curl_easy_setopt(easy, CURLOPT_FORBID_REUSE, 1L);
+  }
   if (request.method == "HEAD") {
     curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
   } else if (request.method != "GET") {
@@ -232,6 +236,8 @@ void HttpSession::collect(std::vector<Completion>& completed) {
     HttpResponse& response = transfer->response;
     response.status = static_cast<int>(status);
     response.fault = fault_of(code);
+    // Tinyproxy closes each connection unannounced. A write that raced with that would have an unknown outcome.
+    if (response.header("via").contains("tinyproxy")) reuses_connections_ = false;
     // A connect timeout, or a proxy that refused the tunnel.
     if (response.fault == HttpFault::lost && !transfer->was_sent) response.fault = HttpFault::not_sent;
     if (code != CURLE_OK) {

@@ -86,6 +86,7 @@ class HttpSession {
   std::vector<void*> idle_;  // CURL handles kept for reuse
   std::vector<std::unique_ptr<Transfer>> transfers_;
   std::map<int, ForkGuard> socket_guards_;  // by descriptor
+  bool reuses_connections_ = true;
 };
 
 }  // namespace ragfs::s3
