@@ -81,8 +81,33 @@ def test_versioning_at_minio(minio, tmp_path):
     assert objects_below(minio, "p/") == {"backend_meta.json": ""}
 
 
+def check_deleted_files_hide_nothing(store: str, tmp_path) -> None:
+    """SeaweedFS counts deleted files towards max-keys, and then reports a short page as the last one."""
+    deleted = [f"{letter}{i:03}" for letter in "am" for i in range(140)]
+    # The store sorts each of these names after the longer ones that start with it.
+    kept = {f"f{i}{suffix}": "k" for i in range(60) for suffix in ("", "-1", ".md")} | {"sub/f": "k", "z +%é": "k"}
+    put_objects(store, {**below("gaps/d", dict.fromkeys(deleted, "x") | kept), "gaps/other/f0": "other"})
+    for name in deleted:
+        assert send(store, Request("DELETE", f"/tree/gaps/d/{name}", {}, {}))[0] == 204
+
+    def small_pages(request):  # has the effect of 500 times as many files
+        if "prefix" in request.query:
+            request.query["max-keys"] = str(max(int(request.query.get("max-keys", 1000)) // 500, 2))
+        return send(store, request)
+
+    with endpoint(small_pages) as proxy:
+        for url in (store, proxy):
+            options = cli(tmp_path, url, "gaps")
+            assert sorted(succeeds(*options, "ls", "/local/d").splitlines()) == sorted(
+                name.replace("sub/f", "sub/") for name in kept)
+            assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
+            results, _ = module_calls(url, "gaps", [["mv", "/local/other", "/local/d"]])
+            assert "not empty" in results[-1]["message"].lower()
+
+
 def test_versioning_at_seaweedfs(seaweedfs, tmp_path):
     check_versioned_bucket(seaweedfs, tmp_path)
+    check_deleted_files_hide_nothing(seaweedfs, tmp_path)
 
 
 @pytest.mark.parametrize("kind", ["minio", "seaweedfs"])

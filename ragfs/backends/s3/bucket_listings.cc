@@ -23,7 +23,7 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
   S3Request request{.method = "GET"};
   request.query = {{"list-type", "2"}, {"encoding-type", "url"}, {"prefix", std::move(prefix)}};
   if (by_directory) request.query.emplace_back("delimiter", "/");
-  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));  // S3's default is 1000
+  if (max_keys != 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));  // S3's default is 1000
   return request;
 }
 
@@ -42,19 +42,20 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                           const std::string& after, std::optional<Result<S3Response>> first) const {
-  // list_each_directory() ignores `after`. That is allowed, because skipping keys is optional.
+  // These two ignore `after`. That is allowed, because skipping keys is optional.
   if (!by_directory && is_known_hierarchical()) return list_each_directory(*this, ctx, prefix, on_page);
+  if (by_directory && is_versioned_hierarchy(*this, ctx)) return list_versioned_directory(*this, ctx, prefix, on_page);
   S3Request request = list_request(prefix, by_directory);
   if (!after.empty()) request.query.emplace_back("start-after", after);
   for (std::string token;;) {
     Result<ListingPage> page = parse_list(first ? std::move(*first) : send(ctx, std::move(request)));
     first.reset();
     if (!page) return std::unexpected(std::move(page.error()));
-    // is_hierarchical() detects the kind of store and remembers it. It is called before `by_directory` is tested, so
-    // that single-directory listings also take part in the detection. On the first page, `on_page` has not been called
+    // is_hierarchical() detects the kind of store and remembers it. On the first page, `on_page` has not been called
     // yet, so the listing can still start again.
-    if (token.empty() && is_hierarchical(*this, ctx, prefix, *page) && !by_directory) {
-      return list_each_directory(*this, ctx, prefix, on_page);
+    if (token.empty() && is_hierarchical(*this, ctx, prefix, *page)) {
+      if (!by_directory) return list_each_directory(*this, ctx, prefix, on_page);
+      if (is_versioned_hierarchy(*this, ctx)) return list_versioned_directory(*this, ctx, prefix, on_page);
     }
     if (!page->next.empty() && page->next == token) {
       return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
@@ -93,9 +94,9 @@ Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::
   const bool hierarchical = is_hierarchical(*this, ctx, prefix, *first);
   if (first->objects.size() >= count) return std::move(first->objects);
   // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
-  // unless the page is a hierarchical store's listing without a delimiter.
+  // unless the page is a hierarchical store's listing without a delimiter, or that store has versions.
   const bool is_complete = first->next.empty() && first->prefixes.empty() && (first->by_directory || !hierarchical);
-  if (is_complete) return std::move(first->objects);
+  if (is_complete && !is_versioned_hierarchy(*this, ctx)) return std::move(first->objects);
   // Lists again from the start. Any store may return a short page that is not the last one. A hierarchical store is
   // listed with a delimiter, and its subdirectories are searched recursively until there are enough objects.
   std::vector<ListedObject> objects;

@@ -10,6 +10,7 @@ namespace ragfs::s3 {
 namespace {
 
 constexpr size_t kObjectsPerPage = 1000;
+constexpr size_t kNamesPerWindow = 65'000;   // SeaweedFS accepts a max-keys of up to 16 bits
 constexpr size_t kPrefixesPerFlatPage = 16;  // one full page costs about as much as probing this many prefixes
 constexpr std::string_view kRemovedMarker = "ragfs: removed directory\n";
 constexpr std::string_view kRemovedMarkerEtag = "d0e4b5c04c741168162075ea2be39872";  // its MD5
@@ -37,6 +38,31 @@ Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, co
   });
   if (!listed) return std::unexpected(listed.error());
   return all;
+}
+
+std::string without_final_slash(std::string key) {
+  if (key.ends_with('/')) key.pop_back();
+  return key;
+}
+
+// Skips less than a window of the names after `cursor` in the directory `prefix`, including those of deleted files.
+// Returns the last skipped name, or "" at the end of the directory.
+Result<std::string> skip_names(const Bucket& bucket, const Context& ctx, const std::string& prefix,
+                               std::string cursor) {
+  for (size_t skipped = kObjectsPerPage; skipped < kNamesPerWindow; skipped += kObjectsPerPage) {
+    S3Request request{.query = {{"versions", ""}, {"prefix", prefix}, {"delimiter", "/"}}};
+    if (cursor != prefix) request.query.emplace_back("key-marker", cursor);
+    const Result<S3Response> response = bucket.send(ctx, std::move(request));
+    if (!response) return std::unexpected(response.error());
+    // A bucket that shows no sign of versions must work without the permission to list them.
+    if (response->status == 403 && !bucket.endpoint().features.is_versioned) return "";
+    if (!response->ok()) return std::unexpected(error_of(*response, "listing of versions", bucket.config()));
+    Result<std::string> next = parse_next_key_marker(response->http.body);
+    if (!next || next->empty()) return next;
+    if (*next <= cursor) return fail(ErrorCode::invalid_data, "s3 listing: the store repeated the key " + *next);
+    cursor = *std::move(next);
+  }
+  return without_final_slash(std::move(cursor));
 }
 
 // Returns why a file cannot take the name of the stored directory `prefix`. Deleting a leftover directory would not
@@ -138,6 +164,36 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
   return {};
 }
 
+bool is_versioned_hierarchy(const Bucket& bucket, const Context& ctx) {
+  return bucket.is_known_hierarchical() && may_be_versioned(bucket, ctx);
+}
+
+// SeaweedFS 4.18 reads a window of about max-keys names, drops the deleted ones, and takes a short page for the last.
+// The next window therefore always starts after the last entry. A window without new entries is either the end or full
+// of deleted names. Only ListObjectVersions can tell, but it is too slow for the whole listing.
+Result<void> list_versioned_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
+                                      const Bucket::PageSink& on_page) {
+  std::set<std::string> seen;  // windows overlap, because the store sorts a file by its name followed by ".versions"
+  for (std::string cursor = prefix; !cursor.empty();) {
+    S3Request request = Bucket::list_request(prefix, /*by_directory=*/true, kNamesPerWindow);
+    if (cursor != prefix) request.query.emplace_back("start-after", cursor);
+    Result<ListingPage> page = bucket.parse_list(bucket.send(ctx, std::move(request)));
+    if (!page) return std::unexpected(std::move(page.error()));
+    std::string last = cursor;
+    const auto is_repeated = [&](const std::string& key) {
+      last = std::max(last, without_final_slash(key));
+      return !seen.insert(key).second;
+    };
+    std::erase_if(page->objects, [&](const ListedObject& object) { return is_repeated(object.key); });
+    std::erase_if(page->prefixes, is_repeated);
+    const Result<std::string> next = last == cursor ? skip_names(bucket, ctx, prefix, cursor) : last;
+    if (!next) return std::unexpected(next.error());
+    page->next = cursor = *next;
+    if (!on_page(*std::move(page))) break;
+  }
+  return {};
+}
+
 Result<void> drop_leftover_directories(const Bucket& bucket, const Context& ctx, const std::string& parent,
                                        std::vector<std::string>& prefixes) {
   if (prefixes.empty() || bucket.endpoint().features.is_aws) return {};
@@ -172,7 +228,7 @@ bool is_removed_marker(const ListedObject& object) {
 
 Result<void> overwrite_undeletable_markers(const Bucket& bucket, TrackedCall& call,
                                            std::span<const ListedObject> markers) {
-  if (markers.empty() || !bucket.is_known_hierarchical() || !may_be_versioned(bucket, call.ctx)) return {};
+  if (markers.empty() || !is_versioned_hierarchy(bucket, call.ctx)) return {};
   if (!bucket.endpoint().features.is_versioned) return {};
   std::vector<Bucket::Put> puts;
   for (const ListedObject& marker : markers) puts.push_back({marker.key, kRemovedMarker, {.confirm = false}});

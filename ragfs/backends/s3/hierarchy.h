@@ -8,7 +8,8 @@
 // that step is not atomic: it can erase the marker of a parent that another request has just written.
 //
 // With versioning, a leftover directory remains as long as old versions do, and MinIO lists such directories too.
-// SeaweedFS then also answers for a directory's name as if it were an empty file, and cannot delete a marker.
+// SeaweedFS then also answers for a directory's name as if it were an empty file, and cannot delete a marker. Deleted
+// files can end any of its listings early.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -32,6 +33,13 @@ bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string
 // leftover directory cannot end them early.
 Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
                                  const Bucket::PageSink& on_page);
+
+// Whether the store is known to be hierarchical and may have versions. May send one request per mount.
+bool is_versioned_hierarchy(const Bucket& bucket, const Context& ctx);
+
+// Like Bucket::list() with a delimiter, but continues where deleted files have ended a listing early.
+Result<void> list_versioned_directory(const Bucket& bucket, const Context& ctx, const std::string& prefix,
+                                      const Bucket::PageSink& on_page);
 
 // Removes from `prefixes` the common prefixes that have no key below them, so that a listing omits leftover
 // directories. They are the children of `parent`. Deletes nothing in the store.

@@ -123,6 +123,16 @@ Result<ListingPage> parse_listing(std::string_view body) {
   return page;
 }
 
+Result<std::string> parse_next_key_marker(std::string_view body) {
+  pugi::xml_document document;
+  const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
+  const pugi::xml_node root = document.child("ListVersionsResult");
+  if (parsed && root && text(root, "IsTruncated") != "true") return "";
+  std::string marker = text(root, "NextKeyMarker");
+  if (!parsed || marker.empty()) return malformed_response("a listing of versions", body);
+  return marker;
+}
+
 std::string make_delete_body(std::span<const ListedObject> objects, bool only_unchanged) {
   std::string body = "<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Quiet>true</Quiet>";
   for (const ListedObject& object : objects) {

@@ -41,6 +41,8 @@ struct ListingPage {
 };
 // Errors: invalid_data.
 Result<ListingPage> parse_listing(std::string_view body);
+// Returns the key after which a page of ListObjectVersions continues, or "" for the last page. Errors: invalid_data.
+Result<std::string> parse_next_key_marker(std::string_view body);
 
 // Builds a DeleteObjects body. With `only_unchanged`, each delete is conditional on the object's ETag.
 std::string make_delete_body(std::span<const ListedObject> objects, bool only_unchanged);
