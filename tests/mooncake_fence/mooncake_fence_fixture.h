@@ -49,7 +49,8 @@ class MooncakeFence : public testing::Test {
     start_owner();
     const Keys old = keys("old", 100);
     ASSERT_EQ(put_all(*owner_, old, kLargeBytes), "");
-    ASSERT_TRUE(eventually([&] { return buckets().size() >= 3; }));
+    // A bucket has 20 objects. An object that still waits for its offload cannot be evicted.
+    ASSERT_TRUE(eventually([&] { return buckets().size() >= old.size() / 20; }));
     // These evict `old` from memory. The segment is full whenever the offload lags behind.
     for (const std::string& key : keys("filler", kLargePerSegment + 30)) {
       ASSERT_TRUE(eventually([&] { return put_all(*owner_, {key}, kLargeBytes).empty(); }));
