@@ -41,12 +41,16 @@ def describe(result: dict) -> str:
     return f"{result['error']}: {result['message']}" if "error" in result else f"ok {json.dumps(result['ok'])}"
 
 
-def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> bool:
-    """A rule has patterns for the method, the call and both results. `ours` may refer to a group of `upstream`."""
-    both = f"{describe(expected)}\n{describe(actual)}"
+def is_allowed(rules: list[dict], call: dict, actual: dict) -> bool:
+    """Whether our result `actual` may differ from that of upstream's `call`.
+
+    A rule has patterns for the method, the call and both results. `ours` may refer to a group of `upstream`.
+    """
+    both = f"{describe(call['result'])}\n{describe(actual)}"
+    _, leases = call["state"]
     return any(re.fullmatch(rule["method"], call["name"]) and re.search(rule.get("call", ""), call["call"]) and
                re.fullmatch(f"(?:{rule['upstream']})\n(?:{rule['ours']})", both, re.DOTALL)
-               for rule in rules)
+               for rule in rules if not (leases and rule.get("without_leases")))
 
 
 @pytest.mark.parametrize("config, locks", [
@@ -71,7 +75,7 @@ def test_random_calls(config, locks, upstream_module, tmp_path):
         failed_batch = mine["name"].endswith("_batch") and "failed to create lock dir" in describe(other["result"])
         if (failed_batch or not is_equal) and mine["state"] != other["state"]:
             diverged.add(mine["client"])
-        if not is_equal and not is_allowed(rules, mine, other["result"], mine["result"]):
+        if not is_equal and not is_allowed(rules, other, mine["result"]):
             differences.append(f"{mine['n']}: {mine['call']}\n  ours: {describe(mine['result'])}\n"
                                f"  upstream: {describe(other['result'])}")
     assert not differences, "\n".join(differences[:50])
