@@ -180,6 +180,8 @@ def files_of(storage) -> dict[str, bytes]:
     files = {name: data for name, data in storage.stored().items() if not INTERNAL.search(name)}
     if not storage.encrypted:
         return files
+    # Upstream may have created a staging file, and not written it yet.
+    files = {name: data for name, data in files.items() if data or "/temp/.encrypt_stage/" not in name}
     copy = Directory()
     with Process(encrypted=True) as reader:
         for name, data in files.items():
