@@ -161,7 +161,8 @@ def queue_busy_timeout(folder):
 
 @checks("agfs.queuefs.backend cache.provider cache.params")
 def queues_in_the_cache_provider(folder):
-    for number, cache in enumerate((redis(), library())):
+    # Upstream's queue needs functions for sets and lists, which the fake library does not have.
+    for number, cache in enumerate([redis(), library()] if OURS else [redis()]):
         with started(folder, cache, queuefs=CACHED) as client:
             queue = f"/queue/q{number}"
             leave_message_unacknowledged(client, queue)
