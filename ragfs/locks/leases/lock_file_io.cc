@@ -37,6 +37,14 @@ std::unexpected<Error> lock_io_error(const Error& error) {
       Error{.code = ErrorCode::internal, .message = "lock I/O error: " + error.text(), .flags = error.flags});
 }
 
+bool responds_soon(FileSystem& backend, PathView file) {
+  constexpr int64_t kTimeoutMs = 5'000;
+  Context ctx;
+  ctx.deadline = Deadline::in_ms(kTimeoutMs);
+  const auto content = backend.read(ctx, file, 0, 0);
+  return content || content.error().code != ErrorCode::timeout;
+}
+
 }  // namespace
 
 void pause_before_retry(int attempt) { std::this_thread::sleep_for(std::chrono::milliseconds(attempt)); }
@@ -330,8 +338,10 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
-      // The write may have been applied although its reply was lost, or may still be applied.
-      (void)remove(file, token);
+      // The write may have been applied although its reply was lost, or may still be applied. A backend that is still
+      // silent would make the caller wait for a second timeout.
+      if (code == ErrorCode::network || responds_soon(*location->backend, location->within()))
+        (void)remove(file, token);
       abandon_token(file, token.owner);
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
