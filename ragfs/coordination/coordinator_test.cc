@@ -297,6 +297,32 @@ TEST_F(CoordinatorTest, AForeignWriterOrALapsedPresenceLeaseRaisesTheFloor) {
   EXPECT_TRUE(reader.serves(reader.fill()));
 }
 
+TEST_F(CoordinatorTest, AnIdleNodeStopsProbingOnlyIfProbesStaySlow) {
+  is_ring = true;
+  Node& reader = add_node();
+  const Stamp old = reader.fill();
+  sleep_ms(62'000);
+  reader.probe_delay_ms = 2;
+  sleep_ms(5'000);
+  reader.probe_delay_ms = 0;
+  sleep_ms(30'000);
+  EXPECT_TRUE(reader.serves(old));
+
+  reader.probe_delay_ms = 2;
+  sleep_ms(50'000);
+  EXPECT_TRUE(reader.serves(old));
+
+  sleep_ms(62'000);
+  reader.probes = 0;
+  sleep_ms(60'000);
+  EXPECT_EQ(reader.probes, 0);
+  EXPECT_FALSE(reader.serves(old));  // a foreign writer may have run
+  const Stamp fresh = reader.fill();
+  sleep_ms(50'000);
+  EXPECT_TRUE(reader.serves(fresh));
+  EXPECT_THAT(reader.reported_modes, testing::ElementsAre(host));
+}
+
 TEST_F(CoordinatorTest, ASuspicionReachesRunningFillsEvenIfTheMarkFails) {
   is_ring = true;
   Node& reader = add_node();

@@ -13,6 +13,10 @@ constexpr int64_t kRecentUseMs = 60'000;
 constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
+// For each probe, the kernel walks the presence locks of all nodes on the host. The total cost is thus quadratic, and
+// 200 idle nodes would use a whole core. A few slow probes only show that the thread was preempted.
+constexpr int64_t kSlowProbeNs = kNsPerMs;
+constexpr int64_t kMaxSlowProbes = 20;
 
 }  // namespace
 
@@ -82,7 +86,7 @@ void LeaseRenewer::tick() {
     has_log = session->grant.log != nullptr;
     is_gone = is_gone || (has_log && session->grant.log->is_replaced());
     is_leased = session->epoch_lease_until_ns != INT64_MAX;
-    if (has_log && options_.caches) follower_.renew_presence_lease(*session);
+    if (has_log && stays_current()) probe(*session);
   }
   int64_t interval_ticks = !has_log || follower_.needs_epoch_record() ? kDegradedRenewalTicks : kIdleRenewalTicks;
   if (!recently_used_until_.expired()) interval_ticks = kBusyRenewalTicks;
@@ -91,8 +95,21 @@ void LeaseRenewer::tick() {
     ticks_since_renewal_ = 0;
     epochs_.renew_in_background();
   }
-  if (!options_.caches || task_.stopping()) return;
+  if (!stays_current() || task_.stopping()) return;
   catch_up(options_.clock->monotonic_ns(), kReadRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
+}
+
+bool LeaseRenewer::stays_current() const {
+  if (!options_.caches) return false;
+  // A blocked node continues, because its readers leave all retries to this thread.
+  return consecutive_slow_probes_ < kMaxSlowProbes || !recently_used_until_.expired() || follower_.is_blocked();
+}
+
+void LeaseRenewer::probe(const LogSession& session) {
+  const int64_t start_ns = options_.clock->monotonic_ns();
+  follower_.renew_presence_lease(session);
+  const bool was_slow = options_.clock->monotonic_ns() - start_ns > kSlowProbeNs;
+  consecutive_slow_probes_ = was_slow ? consecutive_slow_probes_ + 1 : 0;
 }
 
 Deadline LeaseRenewer::poll_ahead() {

@@ -6,6 +6,7 @@
 // - otherwise 1 s if the node was used during the last minute;
 // - otherwise 5 s if it has no log, or if the log or the record has failed;
 // - otherwise 30 s. The epoch lease then lapses, and the next read or write renews it.
+// If its probes stay slow, a node that was not used during the last minute lets its presence lease lapse too.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -41,6 +42,10 @@ class LeaseRenewer {
   void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
   Deadline run();
   void tick();
+  // Whether the background thread keeps the presence lease and the view of the log up to date.
+  bool stays_current() const;
+  // Renews the presence lease, and counts slow probes.
+  void probe(const LogSession& session);
   // Polls Redis before the read lease ends. Returns the time of the next poll.
   Deadline poll_ahead();
 
@@ -59,6 +64,7 @@ class LeaseRenewer {
   Deadline recently_read_until_ = Deadline::at_ns(0);
   Deadline recently_used_until_ = Deadline::at_ns(0);
   int64_t ticks_since_renewal_ = 0;
+  int64_t consecutive_slow_probes_ = 0;
 
   PeriodicTask task_{"ragfs-leases", [this] { return run(); }};
 };

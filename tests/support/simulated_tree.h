@@ -52,12 +52,14 @@ class SimulatedTree : public ::testing::Test {
     Coordinator* operator->() const { return coordinator.get(); }
 
     int64_t reply_delay_ms = 0;
+    int64_t probe_delay_ms = 0;
     std::shared_ptr<InvalidationLog> unreachable_log;
     bool record_is_unreachable = false;
     bool sees_foreign_writer = false;
     bool sees_foreign_reader = false;
     int exchanges = 0;
     int record_reads = 0;
+    int probes = 0;
     std::vector<CoordinationMode> reported_modes;
     std::unique_ptr<Coordinator> coordinator;  // last, because its thread uses the other members
   };
@@ -119,6 +121,8 @@ class SimulatedTree : public ::testing::Test {
    public:
     explicit Locks(Node& node) : node_(node) {}
     Result<void> probe_for_writers() override {
+      ++node_.probes;
+      if (node_.probe_delay_ms > 0) sleep_ms(node_.probe_delay_ms);
       return node_.sees_foreign_writer ? fail(ErrorCode::lock_conflict, "a foreign writer") : Result<void>();
     }
     Result<bool> announce_writer() override { return node_.sees_foreign_reader; }
