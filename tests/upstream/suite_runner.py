@@ -13,6 +13,9 @@ TEST_TIMEOUT_S = 120
 
 KEEP_REAL_FACTORY = ("openviking.utils.agfs_utils.create_agfs_client", "suite_plugin.unused_patch_target")
 USE_REAL_CLIENT = ("tests.utils.mock_agfs import MockLocalAGFS", "suite_plugin import real_client as MockLocalAGFS")
+WAIT_FOR_WORK = ("if task and task.status.value in",
+                 ("if task and not await tracker.has_work(task_id, account_id=task.account_id, user_id=task.user_id)"
+                  " and task.status.value in"))
 # (file below upstream's tests/, old text, new text). Both modules run the same edited tests.
 EDITS = [
     # These tests run on a mock of the module. With the edits, they run on the module itself.
@@ -25,6 +28,9 @@ EDITS = [
     # This test expects the result of a background task without waiting for it.
     ("server/test_api_sessions.py", "pending_messages = [",
      'await _wait_for_task(client, commit_resp.json()["result"]["task_id"]); pending_messages = ['),
+    # These read an archive's .done as soon as its task is completed, but OpenViking writes that file afterwards.
+    ("session/test_session_commit.py", *WAIT_FOR_WORK),
+    ("session/test_session_context.py", *WAIT_FOR_WORK),
 ]
 
 
