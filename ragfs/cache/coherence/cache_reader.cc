@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
