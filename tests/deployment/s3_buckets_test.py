@@ -104,6 +104,16 @@ def check_deleted_files_hide_nothing(store: str, tmp_path) -> None:
             results, _ = module_calls(url, "gaps", [["mv", "/local/other", "/local/d"]])
             assert "not empty" in results[-1]["message"].lower()
 
+    def fails_to_report_versioning(request):
+        if "versioning" in request.query:
+            return 400, {}, b"<Error><Code>BadRequest</Code></Error>"
+        status, headers, body = small_pages(request)
+        headers = {name: value for name, value in headers.items() if name.lower() != "x-amz-version-id"}
+        return status, {**headers, "Server": "SeaweedFS"}, body
+
+    with endpoint(fails_to_report_versioning) as proxy:
+        assert len(succeeds(*cli(tmp_path, proxy, "gaps"), "ls", "/local/d").splitlines()) == len(kept)
+
 
 def test_versioning_at_seaweedfs(seaweedfs, tmp_path):
     check_versioned_bucket(seaweedfs, tmp_path)

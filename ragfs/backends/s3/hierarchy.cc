@@ -15,12 +15,14 @@ constexpr size_t kPrefixesPerFlatPage = 16;  // one full page costs about as muc
 constexpr std::string_view kRemovedMarker = "ragfs: removed directory\n";
 constexpr std::string_view kRemovedMarkerEtag = "d0e4b5c04c741168162075ea2be39872";  // its MD5
 
-// Asks the store once. If it does not tell, versioning is assumed.
+// Asks the store and remembers the answer. If it does not tell, versioning is assumed.
 bool may_be_versioned(const Bucket& bucket, const Context& ctx) {
   StoreFeatures& features = bucket.endpoint().features;
   if (!features.is_versioned && features.reveals_versioning == Answer::unknown) {
     const Result<S3Response> response = bucket.send(ctx, {.query = {{"versioning", ""}}});
     if (!response) return true;
+    const bool lacks_feature = response->status == 404 || response->status == 405 || response->status == 501;
+    if (!response->ok() && !lacks_feature && response->status != 403) return true;  // the next call asks again
     const std::string& body = response->http.body;
     if (body.contains(">Enabled</Status>") || body.contains(">Suspended</Status>")) features.is_versioned = true;
     features.reveals_versioning = response->status == 403 ? Answer::no : Answer::yes;
