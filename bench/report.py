@@ -24,8 +24,7 @@ def section(name: str, entry: dict | None) -> list[str]:
     command = f"`bench/run {name}{' --quick' if entry['mode'] == 'quick' else ''}`"
     if "error" in entry:
         return [f"## {name}", description, f"{command} **failed**: {entry['error']}."]
-    return [f"## {name}", f"{description} Command: {command}.",
-            *filter(None, [entry.get("note"), *blocks(entry["result"])])]
+    return [f"## {name}", f"{description} Command: {command}.", *filter(None, blocks(entry["result"]))]
 
 
 def machine_of(entry: dict) -> str:
