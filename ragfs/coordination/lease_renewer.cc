@@ -14,7 +14,7 @@ constexpr int64_t kBusyRenewalTicks = 2;
 constexpr int64_t kDegradedRenewalTicks = 10;
 constexpr int64_t kIdleRenewalTicks = 60;
 // For each probe, the kernel walks the presence locks of all nodes on the host. The total cost is thus quadratic, and
-// 200 idle nodes would use a whole core. A few slow probes only show that the thread was preempted.
+// 170 idle nodes would use most of a core. A few slow probes only show that the thread was preempted.
 constexpr int64_t kSlowProbeNs = kNsPerMs;
 constexpr int64_t kMaxSlowProbes = 20;
 
