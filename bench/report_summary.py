@@ -11,6 +11,7 @@ class Ratio(NamedTuple):
     label: str
     key: str  # a path into the result, with dots
     is_time: bool = False  # the value is our time over the peer's, and must be inverted
+    divisor_key: str = ""  # set if the result has two values instead of their ratio
 
 
 RATIOS = [
@@ -31,23 +32,31 @@ RATIOS = [
     Ratio("mount", "rclone", "mount: cached small files", "warm_read_speedup"),
     Ratio("mount", "rclone", "mount: first `rg`", "cold_rg_speedup"),
     Ratio("mount", "a local disk", "mount: cached large file", "large_warm_over_local", is_time=True),
+    Ratio("mount", "rclone, which uploads later", "mount: `tar -x`", "ms.untar.rclone", divisor_key="ms.untar.ragfs"),
     Ratio("grep", "ripgrep", "search of local files", "cli_over_ripgrep", is_time=True),
     Ratio("grep", "ripgrep on a local copy", "search of a cached S3 tree", "cached_over_ripgrep", is_time=True),
     Ratio("http", "nginx", "HTTP reads", "ratio_nginx"),
+    Ratio("hit", "a lookup in HyperClockCache", "C++ on a disk: repeated read", "ratio_p50", is_time=True),
     Ratio("disk_peers", "foyer", "cache disk: 4 KiB hit", "foyer_4k_hit_ratio", is_time=True),
     Ratio("disk_peers", "foyer", "cache disk: 4 KiB fills", "foyer_4k_fill_ratio"),
 ]
+
+
+def look_up(entries: dict, benchmark: str, key: str) -> float | None:
+    value = entries
+    for name in (benchmark, "result", *key.split(".")):
+        value = value.get(name) or {}
+    return value or None
 
 
 def summary(entries: dict) -> str:
     """Omits the ratios that were not measured."""
     rows = []
     for ratio in RATIOS:
-        value = entries
-        for name in (ratio.benchmark, "result", *ratio.key.split(".")):
-            value = value.get(name) or {}
-        if value:
-            speed = 1 / value if ratio.is_time else value
+        value = look_up(entries, ratio.benchmark, ratio.key)
+        divisor = look_up(entries, ratio.benchmark, ratio.divisor_key) if ratio.divisor_key else 1
+        if value and divisor:
+            speed = divisor / value if ratio.is_time else value / divisor
             rows.append([f"[{ratio.label}](#{ratio.benchmark})", ratio.peer,
                          f"{number(speed)}×{', **slower**' if speed < 1 else ''}"])
     return table(["work", "peer", "our speed / the peer's"], rows)
