@@ -287,6 +287,8 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
       read_ahead_(read_ahead) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
+  // The database lists sibling directories in one statement.
+  if (!mount_.enabled() && mount_.backend().traits().database) return mount_.backend().tree(ctx, path, options);
   CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;

@@ -42,9 +42,9 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
   }
   void TearDown() override { PausePoints::clear(); }
 
-  std::unique_ptr<Client> open_node(const std::string& name_space) const {
+  std::unique_ptr<Client> open_node(const std::string& name_space, bool caches = true) const {
     openviking::Options options;
-    options.cache_enabled = true;
+    options.cache_enabled = caches;
     options.config.cache.provider = "embedded";
     options.config.cache.name_space = name_space;
     options.config.cache.prefetch.enabled = false;  // its statements would run in the background
@@ -117,6 +117,15 @@ TEST_P(WarmStatements, RepeatedReadsRunNone) {
   }
   ASSERT_TRUE(open_node("theirs")->writer().write(ctx_, "/m/a/d/f", "other").has_value());
   EXPECT_EQ(count_matches("/m"), 3U);
+}
+
+TEST_P(WarmStatements, WalksWithoutACacheListSiblingsTogether) {
+  for (int i = 0; i < 40; ++i) ASSERT_EQ(kind(outside_->mkdir(ctx_, P("/a/s" + std::to_string(i)), 0750)), "ok");
+  ours_ = open_node("ours", /*caches=*/false);
+  openviking::ClientReader& reader = ours_->reader();
+  EXPECT_LT(count_statements([&] { EXPECT_EQ(reader.tree(ctx_, "/m/a", {}).value().size(), 45U); }), 10U);
+  EXPECT_LT(count_statements([&] { EXPECT_TRUE(reader.glob(ctx_, "/m/a", "**/f", {}, false).has_value()); }), 10U);
+  EXPECT_LT(count_statements([&] { EXPECT_EQ(count_matches("/m/a"), 3U); }), 10U);
 }
 
 TEST_P(WarmStatements, MemoryLocksAndParentChecksRunNoneAfterAWrite) {
