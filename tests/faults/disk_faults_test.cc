@@ -36,6 +36,8 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
   GTEST_LOG_(INFO) << fmt::format("fenced {:.1f} ms after the first failing call, {:.1f} ms after the first put, by {}",
                                   fenced_after_ms, ms_since(began_ns), disk_op_name(tier().fence().reason().op));
   ASSERT_TRUE(wait_until([&] { return logged("action=release_offload_queue") && tier().objects() == 0; }));
+  // The prober may fence the disk while a check is still running.
+  ASSERT_TRUE(tier().fence().wait_idle(Deadline::in_ms(20'000)));
   files_.reset_calls();
   put_many("k", 1'200);
   EXPECT_EQ(hits("k", 1'200), 0);
@@ -46,7 +48,7 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
     in_memory += found && found->view() == value_of(key) ? 1 : 0;
   }
   EXPECT_GT(in_memory, 200);
-  EXPECT_EQ(files_.all_calls() - files_.calls("close"), 0);
+  EXPECT_EQ(files_.calls_except("close"), 0);
   EXPECT_TRUE(wait_until([&] { return files_.open_fds() == 0; }, 5'000)) << files_.open_fds();
   EXPECT_TRUE(disk_->unmount()) << "the file system can be unmounted while the process runs";
 }
