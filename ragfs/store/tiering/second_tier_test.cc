@@ -355,8 +355,9 @@ TEST_F(SecondTierTest, TasksOfAHungWriteExpire) {
   while (metric("disk_queue_objects") > 0 && !deadline.expired()) std::this_thread::yield();
   EXPECT_EQ(metric("disk_queue_objects"), 0);
   EXPECT_EQ(metric("disk_queue_bytes"), 0);
-  EXPECT_GE(metric("disk_offload_expired_total"), open_tasks);
-  EXPECT_TRUE(logged("action=offload_tasks_expired"));
+  // The expiry is counted and logged after the tasks have left the queue.
+  EXPECT_TRUE(wait_until([&] { return metric("disk_offload_expired_total") >= open_tasks; }));
+  EXPECT_TRUE(wait_until([&] { return logged("action=offload_tasks_expired"); }));
   EXPECT_EQ(get("k"), std::nullopt);
   hung->release();
   flood();
