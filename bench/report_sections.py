@@ -341,7 +341,8 @@ SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
     (python, "Calls of the Python module on a local directory, against upstream's module without a cache."),
     (hit, "Reads of cached 4 KiB files through all layers of RAGFS, against lookups in RocksDB's HyperClockCache."),
     (miss, "Reads of uncached 4 KiB local files, against `open`, `read` and `close`."),
-    (write, "Writes of 4 KiB local files without syncing, with and without the cache."),
+    (write, "Writes of 4 KiB local files without syncing, with and without the cache. The writer shares one core\n"
+            "with the threads of the cache, including the one that watches the directory."),
     (coalesce, "1,000 threads read one uncached file from a slow backend at the same time."),
     (multi_writer, "Three processes on one bucket, on one host or on three hosts with Redis, against one process."),
     (http, "64 clients read cached 4 KiB files from `ragfs serve` and from nginx."),
