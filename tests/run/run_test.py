@@ -184,7 +184,7 @@ def new_prefix(minio, monkeypatch) -> str:
 def test_shows_the_requests_saved_on_s3(new_prefix):
     with Run("--address=127.0.0.1:0", new_prefix) as run:
         assert get(run.url() + "/api/v1/files?path=/7.md") == b"text"
-        assert int(re.search(r"the cache saved (\d+)", run.output)[1]) >= 15, run.output  # the epoch is read too
+        assert 15 <= int(re.search(r"the cache saved (\d+)", run.output)[1]) <= 20, run.output  # the epoch is read too
 
 
 @pytest.mark.integration

@@ -125,8 +125,10 @@ void print_passes(Console& console, const Pass& cold, const Pass& warm) {
   print_pass(console, "warm", warm);
   console.line(fmt::format("           the warm pass was {:.1f}x as fast as the cold pass", speedup(cold, warm)));
   if (cold.s3_requests == 0)
-    return console.line("           (from the backend, which may use the kernel's page cache)");
-  const uint64_t saved = cold.s3_requests - std::min(cold.s3_requests, warm.s3_requests);
+    return console.line("           (the cold pass read from the backend, which may use the kernel's page cache)");
+  // The cold pass includes the cache's own requests, so credit at most one request per file.
+  const uint64_t uncached = std::min<uint64_t>(cold.s3_requests, cold.files);
+  const uint64_t saved = uncached - std::min(uncached, warm.s3_requests);
   console.line(fmt::format("requests   to S3: {} cold, {} warm; the cache saved {}", format_count(cold.s3_requests),
                            format_count(warm.s3_requests), format_count(saved)));
 }
@@ -152,7 +154,7 @@ void print_inventory(Console& console, const std::string& source, const Inventor
                              format_quantity(inventory.others, "special file", "special files")));
   }
   if (inventory.files.size() < inventory.total_files) {
-    console.line(fmt::format("           reading only {} (--max-files, --max-bytes)",
+    console.line(fmt::format("           reading only {} (see --max-files and --max-bytes of `ragfs tour`)",
                              format_quantity(inventory.files.size(), "file", "files")));
   }
 }
