@@ -21,7 +21,7 @@ RATIOS = [
     Ratio("openviking", "upstream", "OpenViking on a disk: read", "rows.local.read.ratios.default"),
     Ratio("openviking", "upstream", "OpenViking on a disk: add a message",
           "rows.local.session_add_message.ratios.default"),
-    Ratio("openviking", "upstream", "OpenViking on a disk: first search", "rows.local.cold_grep.ratios.default"),
+    Ratio("openviking", "upstream", "OpenViking on a disk: first grep", "rows.local.cold_grep.ratios.default"),
     Ratio("python", "upstream", "Python on a disk: repeated read", "read_speedup"),
     Ratio("python", "upstream", "Python on a disk: first read", "first_read_speedup"),
     Ratio("python", "upstream", "Python on a disk: new file", "write_new_speedup"),

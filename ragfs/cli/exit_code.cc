@@ -46,7 +46,7 @@ std::string_view hint_for(ErrorCode code) {
     case ErrorCode::not_a_directory: return "the path is a file; use `cat` or `stat`";
     case ErrorCode::directory_not_empty: return "use `rm -r` to remove the directory and its contents";
     case ErrorCode::already_exists: return "choose another name, or remove the existing path first";
-    case ErrorCode::permission_denied: return "check the owner and mode of the backend's files";
+    case ErrorCode::permission_denied: return "check the owner and mode of local files, or the backend's credentials";
     case ErrorCode::read_only: return "the disk, the database or the server is read-only";
     case ErrorCode::full: return "the disk or memory of this mount is full; free some space and try again";
     case ErrorCode::config: return "`config check` lists all problems; `config schema` lists the allowed values";

@@ -56,7 +56,8 @@ Result<void> use_bucket(std::string_view location, MountConfig& mount) {
   mount.s3.bucket = location.substr(0, slash);
   if (mount.s3.bucket.empty() || mount.s3.bucket.find_first_of(":@?") != std::string::npos || location.contains('?')) {
     return invalid_option(
-        "s3://BUCKET/PREFIX is expected; set keys, region and endpoint in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, "
+        "s3://BUCKET/PREFIX is expected, without credentials or a ?query; set keys, region and endpoint in "
+        "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, "
         "AWS_REGION and AWS_ENDPOINT_URL, or in an AWS profile");
   }
   const Result<Path> prefix = Path::parse(location.substr(slash));

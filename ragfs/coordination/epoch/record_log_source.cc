@@ -152,7 +152,7 @@ class RecordLogSource final : public LogSource {
     options_.warn(
         fmt::format("this prefix is inside the tree {}, which has its own epoch record. After a write through "
                     "one of them, hosts that mount the other {}. Mount the same prefix everywhere, or set "
-                    "cache.shared: true",
+                    "cache.shared: true. Ignore this if nothing mounts that tree any more",
                     outer, kEffect));
   }
 
