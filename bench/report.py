@@ -5,7 +5,9 @@ import argparse
 import json
 from pathlib import Path
 
-from report_sections import REQUESTS, SECTIONS
+import report_sections
+from declarations import BENCHMARKS
+from report_sections import REQUESTS
 from report_summary import summary
 from report_tables import number
 
@@ -18,7 +20,7 @@ SERIES = {"default": ("default settings", "#1f6fb4", "o"), "paused": ("the same,
 
 
 def section(name: str, entry: dict | None) -> list[str]:
-    description, blocks = SECTIONS[name]
+    description, blocks = BENCHMARKS[name]["description"], getattr(report_sections, name)
     if entry is None:
         return [f"## {name}", description, "Not run."]
     command = f"`bench/run {name}{' --quick' if entry['mode'] == 'quick' else ''}`"
@@ -35,13 +37,13 @@ def machine_of(entry: dict) -> str:
 
 def page(run: dict) -> str:
     entries = run["benchmarks"]
-    sections = {name: "\n\n".join(section(name, entries.get(name))) for name in SECTIONS}
+    sections = {name: "\n\n".join(section(name, entries.get(name))) for name in BENCHMARKS}
 
     origins = {name: f"Commit {entry['commit']} on {entry['date']}, {machine_of(entry)}"
                for name, entry in entries.items()}
 
     def links(condition) -> str:
-        return ", ".join(f"[{name}](#{name})" for name in SECTIONS if condition(name)) or "none"
+        return ", ".join(f"[{name}](#{name})" for name in BENCHMARKS if condition(name)) or "none"
 
     return "\n\n".join([
         "# Benchmark results",

@@ -1,4 +1,7 @@
-"""The sections of bench/RESULTS.md, with the targets. Each function turns one benchmark's JSON into paragraphs."""
+"""The sections of bench/RESULTS.md, with the targets.
+
+Function NAME turns the JSON of benchmark NAME into paragraphs.
+"""
 
 from report_tables import Row, cell, comparison, figures, table, with_spread
 
@@ -331,33 +334,3 @@ def large_tree(result: dict) -> list[str]:
                   ([name.replace("_", " "), step["seconds"], step["peak_mib"]]
                    for name, step in result["steps"].items())),
             figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib", target="<= 256"))]
-
-
-# In the order of the page and of `bench/run all`.
-SECTIONS = {blocks.__name__: (description, blocks) for blocks, description in (
-    (openviking, "Whole HTTP requests to `openviking-server`, with our module and with upstream's."),
-    (s3_rounds, "Rounds of S3 requests for the writes of `openviking-server` with default settings."),
-    (pace, "Two random reads a second from a large bucket while another host writes, against `rclone serve http`."),
-    (python, "Calls of the Python module on a local directory, against upstream's module without a cache."),
-    (hit, "Reads of cached 4 KiB files through all layers of RAGFS, against lookups in RocksDB's HyperClockCache."),
-    (miss, "Reads of uncached 4 KiB local files, against `open`, `read` and `close`."),
-    (write, "Writes of 4 KiB local files without syncing, with and without the cache. The writer shares one core\n"
-            "with the threads of the cache, including the one that watches the directory."),
-    (coalesce, "1,000 threads read one uncached file from a slow backend at the same time."),
-    (multi_writer, "Three processes on one bucket, on one host or on three hosts with Redis, against one process."),
-    (http, "64 clients read cached 4 KiB files from `ragfs serve` and from nginx."),
-    (rclone, "`ragfs serve` and `rclone serve http --vfs-cache-mode full` serve the same bucket."),
-    (grep, "`ragfs grep` on local files, and the server on a cached S3 tree, against ripgrep on local files."),
-    (mount, "Ordinary programs on `ragfs mount`, `rclone mount --vfs-cache-mode full`, s3fs and the local disk."),
-    (trace, "An agent's workload at several cache sizes, against simulated eviction policies."),
-    (scale, "The memory tier with a growing number of 64-byte objects."),
-    (store_hit, "Lookups in the memory tier alone, against RocksDB's HyperClockCache."),
-    (disk, "The disk tier, against plain I/O on the same disk."),
-    (backends, "Each backend with and without the cache. Database servers run on the same machine."),
-    (redis, "The Redis provider with 4 KiB values, against plain hiredis calls to the same server."),
-    (durability, "Writes of 4 KiB files in each durability mode."),
-    (mirror, "20 writes a second to a local directory that is mirrored to S3, with 15 ms per request."),
-    (fence, "The latency of HTTP requests while the cache disk fails or is taken out of service."),
-    (engines, "The Mooncake and openYuanrong providers, against each engine's own client."),
-    (large_tree, "The server's memory while it walks a large tree and transfers a large file."),
-    (disk_peers, "The disk tier, against those of foyer and Mooncake Store."))}

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import report
-from report_sections import SECTIONS
+from declarations import BENCHMARKS
 
 
 def git(*arguments: str) -> str:
@@ -54,8 +54,9 @@ def measure(name: str, mode: str) -> dict:
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog="bench/run all", description=__doc__, epilog=f"Order: {', '.join(SECTIONS)}.")
-    names = {"nargs": "+", "choices": list(SECTIONS), "default": [], "metavar": "NAME"}
+    parser = argparse.ArgumentParser(prog="bench/run all", description=__doc__,
+                                     epilog=f"Order: {', '.join(BENCHMARKS)}.")
+    names = {"nargs": "+", "choices": list(BENCHMARKS), "default": [], "metavar": "NAME"}
     parser.add_argument("--quick", action="store_true", help="run the short form of each benchmark")
     parser.add_argument("--full", **names, help="with --quick: run these benchmarks at full length")
     parser.add_argument("--skip", **names, help="do not run these benchmarks")
@@ -69,7 +70,7 @@ def main() -> int:
     resumes = options.resume and report.RESULTS.exists()  # a run may be interrupted before its first result
     run = json.loads(report.RESULTS.read_text()) if resumes else {"benchmarks": {}}
     entries = run["benchmarks"]
-    pending = [name for name in SECTIONS if name not in options.skip and "result" not in entries.get(name, {})]
+    pending = [name for name in BENCHMARKS if name not in options.skip and "result" not in entries.get(name, {})]
     for number, name in enumerate(pending, start=1):
         mode = "quick" if options.quick and name not in options.full else "full"
         print(f"{time.strftime('%T')} benchmark {number} of {len(pending)}: {name}, {mode}", file=sys.stderr)

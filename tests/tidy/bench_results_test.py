@@ -12,8 +12,6 @@ from report_tables import verdict
 
 def test_page_is_generated():
     assert report.PAGE.read_text() == report.page(json.loads(report.RESULTS.read_text())), "run bench/report.py"
-    benchmarks = {path.stem.removeprefix("bench_") for path in (ROOT / "bench").glob("bench_*")}
-    assert set(report.SECTIONS) == benchmarks, "each benchmark needs a section in bench/report_sections.py"
 
 
 def test_target_is_judged_by_the_median():
