@@ -7,17 +7,19 @@
 
 #include "ragfs/fs/line_pattern.h"
 #include "ragfs/fs/utf8.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
 
 TEST(LineFilter, NeverRulesOutAMatch) {
-  std::mt19937 random(3);  // NOLINT(cert-msc51-cpp): the same cases each time
+  std::mt19937 random(seed_of_run());
   const auto pick = [&](const std::vector<const char*>& items) { return items[random() % items.size()]; };
   const Context ctx;
   SearchBudget budget(ctx);
   size_t matches = 0;
-  for (int round = 0; round < 500; ++round) {
+  for (int round = 0; round < 500 || matches <= 5'000; ++round) {
+    ASSERT_LT(round, 5'000) << "too few lines match";
     std::string text;
     for (size_t count = 1 + random() % 5; count > 0; --count) {
       text +=
@@ -36,7 +38,6 @@ TEST(LineFilter, NeverRulesOutAMatch) {
           << text << " in " << line;
     }
   }
-  EXPECT_GT(matches, 5000U);
 }
 
 TEST(LineFilter, SkipsToTheLineOfTheMatch) {

@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "tests/support/seed.h"
+
 namespace ragfs {
 namespace {
 
@@ -33,7 +35,7 @@ std::vector<std::string> search_text(const std::string& pattern, const LineSearc
 
 // The added alternative never matches, but it has no characters, so the LineFilter can skip no line.
 TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
-  std::mt19937 random(7);  // NOLINT(cert-msc51-cpp): the same texts each time
+  std::mt19937 random(seed_of_run());
   const std::vector<std::string> fragments = {"ne", "needle", "\n",   "\r\n",     "\n\n",
                                               " ",  "\xFF",   "中文", "neneedle", "\xEF\xBF\xBD"};
   size_t matches = 0;

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -325,7 +326,8 @@ TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
   std::atomic<int> granted{0};
   std::atomic<int> timeouts{0};
   std::vector<std::thread> threads;
-  for (unsigned seed = 0; seed < 8; ++seed) {
+  const uint64_t first_seed = seed_of_run();
+  for (uint64_t seed = first_seed; seed < first_seed + 8; ++seed) {
     threads.emplace_back([&, seed] {
       std::mt19937 random(seed);
       for (int round = 0; round < 1500; ++round) {

@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
-#include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
 #include "tests/support/rules/rule_catalog.h"
+#include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"
 
@@ -84,7 +84,7 @@ class RandomizedCoherenceWithoutARule : public ::testing::TestWithParam<WithoutR
 TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
-  config.seed = fixed_seed();
+  config.seed = kFixedSeed;
   config.operations = 1'000'000;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting(GetParam().setting), config);
   ASSERT_TRUE(report) << report.error().text();

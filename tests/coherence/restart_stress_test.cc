@@ -10,8 +10,8 @@
 #include <string>
 #include <utility>
 
-#include "tests/coherence/seed.h"
 #include "tests/support/rules/rule_catalog.h"
+#include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::stress {
@@ -20,7 +20,7 @@ namespace {
 TEST(RestartStressWithoutARule, SomeRunSeesAStaleRead) {
   const RuleSwitch off(Rule::kEntryEpoch);
   StressConfig config;
-  config.seed = fixed_seed();
+  config.seed = kFixedSeed;
   config.operations = 1'000'000;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();

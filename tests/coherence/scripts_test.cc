@@ -11,10 +11,10 @@
 #include <optional>
 #include <sstream>
 
-#include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
 #include "tests/support/build_paths.h"
 #include "tests/support/rules/rule_catalog.h"
+#include "tests/support/seed.h"
 #include "tools/stress/script_search.h"
 
 namespace ragfs::stress {
@@ -152,7 +152,7 @@ TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt) {
   const Rule rule = *find_rule(GetParam().name);
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;
-  config.seed = fixed_seed();
+  config.seed = kFixedSeed;
   config.max_scripts = kScriptsToFindARule;
   const bool long_search = std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr;
   const bool from_others = long_search && std::ranges::count(kFoundFromOthers, rule) > 0;

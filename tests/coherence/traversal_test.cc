@@ -12,6 +12,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/support/as_file_system.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -136,11 +137,7 @@ class CachedTraversal : public HookedFixture {
     }
   }
   void run_random_rounds() {
-    const char* given = std::getenv("RAGFS_STRESS_SEED");
-    const uint64_t seed = given != nullptr ? std::strtoull(given, nullptr, 10) : std::random_device{}();
-    RecordProperty("seed", std::to_string(seed));
-    SCOPED_TRACE(fmt::format("RAGFS_STRESS_SEED={}", seed));
-    random.seed(seed);
+    random.seed(seed_of_run());
     const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 60 : 12;
     for (int round = 0; round < rounds && !HasFailure(); ++round) {
       for (int i = 0; i < 6; ++i) mutate_randomly();

@@ -13,6 +13,7 @@
 #include "tests/sql/sql_server.h"
 #include "tests/support/as_file_system.h"
 #include "tests/support/build_paths.h"
+#include "tests/support/seed.h"
 
 namespace ragfs::test {
 namespace {
@@ -41,7 +42,7 @@ TEST_F(StressTool, ReportsPassingRunsAsJson) {
 }
 
 TEST_F(StressTool, RunsRestartSetting) {
-  const Outcome outcome = ragfs_stress({"--setting", "restarts", "--operations", "3000", "--json"});
+  const Outcome outcome = ragfs_stress({"--setting", "restarts", "--operations", "3000", "--seed", "1", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   const auto run = nlohmann::json::parse(outcome.out).at("runs")[0];
   EXPECT_GE(run.at("processes"), 8);
@@ -75,7 +76,7 @@ TEST_F(StressTool, ReplaysScriptOrReportsInvalidLine) {
 }
 
 TEST_F(StressTool, RunsOnProviderForGivenDuration) {
-  const Outcome outcome = ragfs_stress({"--provider", "embedded", "--minutes", "0.01"});
+  const Outcome outcome = ragfs_stress({"--provider", "embedded", "--minutes", "0.01", "--seed", "1"});
   EXPECT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no violations")) << outcome.out;
   EXPECT_TRUE(contains(outcome.out, "setting embedded seed")) << outcome.out;
@@ -113,8 +114,10 @@ TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
       as_file_system(SqlBackend::open(mariadb)).value()};
   const PathView kept = PathView::from_normal("/kept.md");
   for (const auto& backend : backends) ASSERT_TRUE(backend->write(Context(), kept, "kept", 0, WriteFlag::create));
+  const std::string seed = std::to_string(seed_of_run());
   const auto run_on_mount = [&](const std::string& mount, const std::string& operations) {
-    return ragfs_stress({"--config", dir_.file("ragfs.yaml"), "--mount", mount, "--operations", operations});
+    return ragfs_stress(
+        {"--config", dir_.file("ragfs.yaml"), "--mount", mount, "--operations", operations, "--seed", seed});
   };
   for (const auto& [mount, operations] :
        {std::pair("/local", "2000"), std::pair("/memory", "2000"), std::pair("/s3", "200"), std::pair("/sqlite", "500"),

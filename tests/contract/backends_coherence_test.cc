@@ -3,9 +3,9 @@
 #include <fmt/core.h>
 
 #include <cstdlib>
-#include <random>
 
 #include "tests/contract/backend_contract.h"
+#include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::contract {
@@ -28,7 +28,7 @@ TEST_P(BackendCoherence, ReadsAreNeverStale) {
   const stress::StressSetting setting =
       stress::with_backend(stress::find_setting("in-process-faulty").value(), backend);
   stress::StressConfig config;
-  config.seed = std::random_device{}();
+  config.seed = seed_of_run();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : GetParam().remote ? 3'000 : 10'000;
   config.deadline = Deadline::in_ms(300'000);
   const Result<stress::StressReport> report = stress::run_stress(setting, config);

@@ -18,6 +18,7 @@
 
 #include "ragfs/store/tiering/second_tier.h"
 #include "tests/support/hooks/pause_points.h"
+#include "tests/support/seed.h"
 
 namespace ragfs::faults {
 namespace {
@@ -256,7 +257,7 @@ TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
 
 TEST_F(DiskCrash, KilledAtRandomMoments) {
   const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 40;
-  std::mt19937_64 random(20261202);
+  std::mt19937_64 random(seed_of_run());
   for (int round = 0; round < rounds; ++round) {
     EXPECT_TRUE(run_and_kill("", 0, random(), static_cast<int64_t>(random() % 60'000)));
     ASSERT_NO_FATAL_FAILURE(check(fmt::format("round {}", round)));

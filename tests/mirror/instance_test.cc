@@ -15,6 +15,7 @@
 #include "tests/support/fake_file_system.h"
 #include "tests/support/hooks/pause_points.h"
 #include "tests/support/local_tree.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -98,7 +99,7 @@ TEST_F(Mirroring, CommandCopiesOnlyItsOwnChangesBeforeItExits) {
 }
 
 TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison) {
-  const auto mutate = [&](uint32_t seed) {
+  const auto mutate = [&](uint64_t seed) {
     std::mt19937 random(seed);
     const auto any_path = [&] {
       std::string path;
@@ -115,8 +116,9 @@ TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison) {
     EXPECT_TRUE(catches_up(*instance)) << mirror_of(*instance).status().error;
   };
   {
-    const std::jthread other(mutate, 1);
-    mutate(2);
+    const uint64_t seed = seed_of_run();
+    const std::jthread other(mutate, seed);
+    mutate(seed + 1);
   }
   EXPECT_EQ(files_in(backup), files_in(root));
 }

@@ -11,6 +11,7 @@
 
 #include "tests/recovery/instance_fixture.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -24,8 +25,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     InstanceFixture::SetUp();
     if (GetParam() == Engine::redis) redis.emplace();
     std::filesystem::create_directories(root + "/disk");
-    const char* const given = std::getenv("RAGFS_STRESS_SEED");
-    seed = given != nullptr ? std::strtoull(given, nullptr, 10) : std::random_device{}();
+    seed = seed_of_run();
     random.seed(seed);
   }
   size_t below(size_t end) { return std::uniform_int_distribution<size_t>(0, end - 1)(random); }

@@ -5,10 +5,10 @@
 
 #include <chrono>
 #include <cstdlib>
-#include <random>
 #include <thread>
 
 #include "tests/redis/redis_fixture.h"
+#include "tests/support/seed.h"
 
 namespace ragfs::redis_test {
 namespace {
@@ -73,7 +73,7 @@ void OutageRun::run() const {
   setting.workload.cold_files = 300;
   setting.workload.mutations_per_mille = 100;
   stress::StressConfig config;
-  config.seed = std::random_device{}();
+  config.seed = seed_of_run();
   config.operations = 0;
   config.threads = 6;
   config.deadline = Deadline::in_ms(120'000);

@@ -12,6 +12,7 @@
 #include "ragfs/base/random.h"
 #include "ragfs/clients/redis/key_slot.h"
 #include "tests/redis/redis_groups.h"
+#include "tests/support/seed.h"
 
 namespace ragfs::redis {
 namespace {
@@ -73,7 +74,7 @@ std::string call(QueueStore& store, uint32_t kind, const std::string& queue, con
 TEST_F(RedisQueueTest, MatchesTheInMemoryStore) {
   const auto in_redis = store();
   const auto in_memory = make_memory_queue_store({});
-  const uint64_t seed = std::random_device()();
+  const uint64_t seed = seed_of_run();
   std::mt19937_64 random(seed);
   for (int i = 0; i < 3'000; ++i) {
     const auto kind = static_cast<uint32_t>(random() % 16);

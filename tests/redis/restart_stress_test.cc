@@ -3,8 +3,8 @@
 
 #include <cstdlib>
 
-#include "tests/coherence/seed.h"
 #include "tests/redis/redis_fixture.h"
+#include "tests/support/seed.h"
 #include "tools/stress/restart_settings.h"
 #include "tools/stress/runner.h"
 
@@ -22,7 +22,7 @@ TEST(RedisRestartStress, ReadsAreNeverStale) {
     return std::shared_ptr<CacheProvider>(*std::move(created));
   };
   stress::StressConfig config;
-  config.seed = stress::seed_of_run();
+  config.seed = seed_of_run();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 30'000 : 5'000;
   const auto report = stress::run_stress(setting, config);
   ASSERT_TRUE(report) << report.error().text();

@@ -2,9 +2,9 @@
 #include <fmt/core.h>
 
 #include <cstdlib>
-#include <random>
 
 #include "tests/s3/s3_fixture.h"
+#include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::s3_test {
@@ -24,7 +24,7 @@ TEST_P(S3Coherence, ReadsAreNeverStale) {
   setting.mount.cached_grep = true;  // the default for configured mounts
   setting.mount.has_markers = true;
   stress::StressConfig config;
-  config.seed = std::random_device{}();
+  config.seed = seed_of_run();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : 2'000;
   config.deadline = Deadline::in_ms(300'000);
   const Result<stress::StressReport> report = stress::run_stress(setting, config);

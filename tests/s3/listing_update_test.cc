@@ -12,6 +12,7 @@
 #include "tests/redis/redis_server.h"
 #include "tests/s3/two_nodes_fixture.h"
 #include "tests/support/hooks/pause_points.h"
+#include "tests/support/seed.h"
 
 namespace ragfs::s3_test {
 namespace {
@@ -151,7 +152,7 @@ class S3ListingUpdatesByLog : public S3ListingUpdates, public ::testing::WithPar
       EXPECT_GE(entry == entries.end() ? 0 : entry->size, before[writer]) << kDirs[dir] << "/" << writer;
     }
   }
-  void run_random_step(size_t writer, uint32_t seed) {
+  void run_random_step(size_t writer, uint64_t seed) {
     FileSystem& node = writer == 0 ? *theirs : *ours;
     std::mt19937 random(seed);
     const size_t dir = random() % kDirs.size();
@@ -191,11 +192,12 @@ TEST_P(S3ListingUpdatesByLog, RandomConcurrentWritersSeeEveryAcknowledgedWrite) 
   put("/r/a/b/keep", "x");
   const auto updates = std::make_shared<std::atomic<int>>(0);
   PausePoints::set_handler("listing_update.before_store", [updates] { ++*updates; });
+  const uint64_t first_seed = seed_of_run();
   for (uint32_t round = 0; round < 40 || *updates < 10; ++round) {
     ASSERT_LT(round, 1'000U) << "too few listings were updated";
     std::vector<std::future<void>> writers;
     for (size_t writer = 0; writer < kWriters; ++writer) {
-      const auto seed = static_cast<uint32_t>(round * kWriters + writer);
+      const uint64_t seed = first_seed + round * kWriters + writer;
       writers.push_back(std::async(std::launch::async, [this, writer, seed] { run_random_step(writer, seed); }));
     }
     for (std::future<void>& writer : writers) writer.get();

@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "tests/support/local_tree.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -26,7 +27,7 @@ class PathResolver : public LocalTestTree {
 };
 
 TEST_F(PathResolver, AgreesWithTheKernel) {
-  std::mt19937 random(1);
+  std::mt19937 random(seed_of_run());
   const auto random_path = [&](size_t choices) {
     constexpr const char* kNames[] = {"d", "d", "f", "x", "y", "z", "missing", "..", "..", "."};
     std::string path = kNames[random() % choices];

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <random>
 
+#include "tests/support/seed.h"
+
 namespace ragfs {
 namespace {
 
@@ -74,7 +76,7 @@ TEST(ListingCodec, RejectsTruncatedInput) {
 // Corrupt input must not cause an out-of-bounds read, which the sanitizers check.
 TEST(ListingCodec, HandlesCorruptInputSafely) {
   const std::string packed = pack_listing(sample_entries(10));
-  std::minstd_rand random(1);
+  std::minstd_rand random(seed_of_run());
   for (int round = 0; round < 20'000; ++round) {
     std::string damaged = packed;
     for (int i = 0; i < 3; ++i) damaged[random() % damaged.size()] = static_cast<char>(random());

@@ -5,6 +5,8 @@
 #include <map>
 #include <random>
 
+#include "tests/support/seed.h"
+
 namespace ragfs::engine {
 namespace {
 
@@ -12,7 +14,7 @@ using Blocks = std::vector<Arena::Block>;
 
 TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
   const auto arena = Arena::create(1 << 20).value();
-  std::minstd_rand random(1);
+  std::minstd_rand random(seed_of_run());
   std::map<uint64_t, Blocks> held;  // keyed by the offset of the first block
   std::vector<bool> used((1 << 20) / Arena::kMinBlock);
   for (int round = 0; round < 5'000; ++round) {

@@ -12,6 +12,7 @@
 #include "ragfs/store/disk/fence_rules.h"
 #include "tests/support/disk_tier_fixture.h"
 #include "tests/support/hooks/pause_points.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -184,7 +185,7 @@ TEST_F(CaseD05, CorruptedByteInAnyFileIsNeverServed) {
   start();
   std::map<std::string, std::string> expected;
   std::vector<DiskRecord> records;
-  std::mt19937_64 random(7);
+  std::mt19937_64 random(seed_of_run());
   for (int i = 0; i < 40; ++i) {
     std::string value(random() % 3000, '\0');
     for (char& c : value) c = static_cast<char>(random());

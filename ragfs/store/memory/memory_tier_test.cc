@@ -10,6 +10,7 @@
 
 #include "ragfs/base/hash.h"
 #include "tests/support/memory_tier_fixture.h"
+#include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
@@ -237,7 +238,7 @@ TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
 // An accounting error in any operation would make an owner's usage drift over time.
 TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
   auto tier = make_tier({.capacity_bytes = 4 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
-  std::mt19937_64 random(7);
+  std::mt19937_64 random(seed_of_run());
   for (int i = 0; i < 30'000; ++i) {
     const std::string key = fmt::format("a:{}", random() % 500);
     switch (random() % 5) {
@@ -421,7 +422,7 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
     stop = true;
   });
   std::jthread reader([&] {
-    std::mt19937 random(7);
+    std::mt19937 random(seed_of_run());
     while (!stop) {
       int last_round = 0;  // the values that one reader sees must never decrease
       for (int i = 0; i < 8; ++i) {
@@ -469,7 +470,8 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
   };
   {
     std::vector<std::jthread> threads;
-    for (uint64_t seed = 1; seed <= 4; ++seed) threads.emplace_back(work, seed);
+    const uint64_t seed = seed_of_run();
+    for (uint64_t i = 0; i < 4; ++i) threads.emplace_back(work, seed + i);
   }
   EXPECT_EQ(broken, 0);
   tier->clear();
@@ -483,7 +485,7 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
 TEST(MemoryTier, BehavesLikeAMapWithoutEviction) {
   auto tier = make_tier();
   std::map<std::string, std::string> model;
-  std::mt19937_64 random(3);
+  std::mt19937_64 random(seed_of_run());
   for (int i = 0; i < 200'000; ++i) {
     const std::string key = fmt::format("k{}", random() % 5000);
     switch (random() % 4) {
