@@ -6,6 +6,7 @@
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs {
 namespace {
@@ -45,11 +46,6 @@ class BlockReads : public HookedFixture {
       if (!chunk || chunk->empty()) return text + text_of(chunk);
       text += chunk->view();
     }
-  }
-  static bool wait_for(const std::function<bool()>& condition) {
-    const Deadline deadline = Deadline::in_ms(25'000);
-    while (!condition() && !deadline.expired()) OneShotEvent().wait_until(Deadline::in_ms(1));
-    return condition();
   }
 
   CachedMountConfig mount;
@@ -99,7 +95,7 @@ TEST_F(BlockReads, SegmentsAreFetchedInParallel) {
   std::atomic<int> running{0};
   hooked->set_before([&](std::string_view, PathView) {
     ++running;
-    EXPECT_TRUE(wait_for([&] { return running >= 4; }));
+    EXPECT_TRUE(eventually([&] { return running >= 4; }));
     return std::nullopt;
   });
   EXPECT_TRUE(read("/a/f") == content);
@@ -107,7 +103,7 @@ TEST_F(BlockReads, SegmentsAreFetchedInParallel) {
 
 TEST_F(BlockReads, ConcurrentMissesShareOneRequest) {
   hooked->set_before([&](std::string_view, PathView) {
-    EXPECT_TRUE(wait_for([&] { return domain->fills().file_flights().counts().followers == 3; }));
+    EXPECT_TRUE(eventually([&] { return domain->fills().file_flights().counts().followers == 3; }));
     return std::nullopt;
   });
   for (const uint64_t offset : {kSegment, 5 * kSegment}) {  // without and with the file's entry

@@ -18,6 +18,7 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
 #include "tests/recovery/child.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs {
 
@@ -82,12 +83,7 @@ class InstanceFixture : public ::testing::Test {
   }
   // Waits until a read of `path` is a hit.
   static bool hits_eventually(Instance& instance, std::string_view path, decltype(&hits) is_hit = hits) {
-    const Deadline deadline = Deadline::in_ms(20'000);
-    while (!is_hit(instance, path)) {
-      if (deadline.expired()) return false;
-      (void)::poll(nullptr, 0, 5);
-    }
-    return true;
+    return eventually([&] { return is_hit(instance, path); });
   }
   static Result<void> close(Instance& instance) { return instance.close(Deadline::in_ms(10'000)); }
 

@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "tests/recovery/instance_fixture.h"
+#include "tests/support/eventually.h"
 #include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
@@ -84,8 +85,7 @@ class OpenAndClose : public InstanceFixture {
   }
   // A thread that has been joined may be seen in /proc for a moment.
   static void wait_for_threads(size_t threads) {
-    const Deadline until = Deadline::in_ms(5'000);
-    while (entries_of("/proc/self/task") > threads && !until.expired()) (void)::poll(nullptr, 0, 1);
+    EXPECT_TRUE(eventually([&] { return entries_of("/proc/self/task") <= threads; }));
   }
   void expect_no_leaks(const Config& config, int cycles) {
     expect_no_leaks(cycles, [&](int i) {

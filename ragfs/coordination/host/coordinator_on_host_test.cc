@@ -1,9 +1,9 @@
 #include <array>
 #include <thread>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/host/host_log_source.h"
+#include "tests/support/eventually.h"
 #include "tests/support/host_fixture.h"
 
 namespace ragfs {
@@ -21,13 +21,6 @@ class CoordinatorOnHostTest : public HostFixture {
   }
   static bool serves(Coordinator& node, Stamp stamp) {
     return node.make_current({}) && node.view().check(kFile, stamp) == Freshness::valid;
-  }
-  static bool eventually(const std::function<bool()>& condition) {
-    for (const Deadline deadline = Deadline::in_ms(60'000); !deadline.expired();
-         OneShotEvent().wait_until(Deadline::in_ms(1))) {
-      if (condition()) return true;
-    }
-    return false;
   }
   // Fills until an entry is served, and returns its stamp.
   static Stamp wait_for_hit(Coordinator& node) {
