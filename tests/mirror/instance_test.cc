@@ -107,10 +107,15 @@ TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison) {
       return path;
     };
     const auto instance = command();
-    for (int i = 0; i < 200; ++i) {
-      if (i % 5 == 0) (void)instance->fs().remove_all(ctx, P(any_path()));
-      if (i % 3 == 0) (void)instance->fs().rename(ctx, P(any_path()), P(any_path()));
-      (void)store(*instance, any_path(), std::to_string(random()));
+    // Many calls fail, because a random path may be missing or lead through a file.
+    int removals = 0;
+    int renames = 0;
+    int writes = 0;
+    for (int i = 0; i < 200 || removals < 5 || renames < 3 || writes < 50; ++i) {
+      ASSERT_LT(i, 5'000) << removals << " removals, " << renames << " renames and " << writes << " writes succeeded";
+      if (i % 5 == 0 && instance->fs().remove_all(ctx, P(any_path()))) ++removals;
+      if (i % 3 == 0 && instance->fs().rename(ctx, P(any_path()), P(any_path()))) ++renames;
+      if (store(*instance, any_path(), std::to_string(random()))) ++writes;
       if (i % 4 == 0) Mirror::close(instance->mirrors());
     }
     EXPECT_TRUE(catches_up(*instance)) << mirror_of(*instance).status().error;
