@@ -20,11 +20,10 @@ namespace ragfs::openviking {
 namespace {
 
 constexpr int kThreads = 64;
-constexpr uint64_t kMinReads = 1'000;  // a slow build runs longer to reach this
 
-int64_t duration_ms() {
-  const char* full = std::getenv("RAGFS_TEST_FULL");
-  return full != nullptr && *full != '\0' ? 60'000 : 2'000;
+uint64_t reads_per_phase() {
+  const uint64_t reads = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? 1'000 : 5'000;
+  return std::getenv("RAGFS_TEST_FULL") != nullptr ? 30 * reads : reads;
 }
 
 std::unique_ptr<Client> open_client(bool encrypted) {
@@ -42,8 +41,10 @@ class ClientConcurrency : public ::testing::TestWithParam<bool> {};
 TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
   const std::unique_ptr<Client> client = open_client(GetParam());
   ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
-  const Deadline end = Deadline::in_ms(duration_ms());
-  const Deadline close_time = Deadline::in_ms(duration_ms() / 2);  // the second half runs without the cache
+  const uint64_t phase_reads = reads_per_phase();  // the second phase runs without the cache
+  std::atomic<bool> closed{false};
+  std::atomic<uint64_t> reads_after_close{0};
+  std::atomic<uint64_t> unmounts{0};
   std::atomic<uint64_t> torn{0};
   std::atomic<uint64_t> reads{0};
   std::atomic<uint64_t> failed{0};
@@ -54,8 +55,12 @@ TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
     ASSERT_TRUE(client->writer().write(Context(), path_of(i), std::string(100, 'a')).has_value());
   const auto work = [&](int thread) {
     const Context ctx;  // not shared between threads, as in the bindings
-    for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
-      if (thread == 0 && close_time.expired()) client->close();
+    for (int i = thread; reads_after_close < phase_reads; ++i) {
+      if (thread == 0 && reads >= phase_reads) {
+        client->close();
+        closed = true;
+      }
+      if (closed) ++reads_after_close;
       const std::string path = path_of(i);
       const auto read = client->reader().try_read(ctx, path, 0, 0);
       const ClientResult<Bytes> bytes = read ? ClientResult<Bytes>(*read) : client->reader().read(ctx, path, 0, 0);
@@ -74,7 +79,7 @@ TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
         case 6:
           (void)client->mounts().mount("memfs", "/m" + std::to_string(thread % 4), nlohmann::json::object());
           break;
-        case 7: (void)client->mounts().unmount("/m" + std::to_string(thread % 4)); break;
+        case 7: unmounts += client->mounts().unmount("/m" + std::to_string(thread % 4)).has_value(); break;
         default: failed += !client->mounts().invalidate("/local"); break;
       }
     }
@@ -84,6 +89,7 @@ TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(torn.load(), 0U) << "of " << reads.load();
   EXPECT_EQ(failed.load(), 0U);
+  EXPECT_GT(unmounts.load(), 0U);
 }
 
 INSTANTIATE_TEST_SUITE_P(Storages, ClientConcurrency, ::testing::Bool(),

@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "ragfs/base/one_shot_event.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs {
 namespace {
@@ -52,6 +53,7 @@ TEST(SafetyForkGuard, AChildFindsTheMutexFreeAndItsDataConsistent) {
     }
   });
   for (int i = 0; i < 50; ++i) {
+    ASSERT_TRUE(eventually([&, before = steps.load()] { return steps > before; }));
     ASSERT_TRUE(holds_in_child([&] {
       const ForkSafeLock lock(mutex);
       return steps % 2 == 0;

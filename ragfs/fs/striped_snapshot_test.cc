@@ -7,6 +7,8 @@
 #include <thread>
 #include <vector>
 
+#include "tests/support/eventually.h"
+
 namespace ragfs {
 namespace {
 
@@ -44,6 +46,7 @@ TEST(StripedSnapshot, ConcurrentReadersSeeIntactValuesInOrder) {
   std::atomic<int> alive{0};
   std::atomic<int> violations{0};
   std::atomic<bool> stop{false};
+  std::atomic<int> changes_seen{0};
   {
     StripedSnapshot<Tracked> snapshot(std::make_shared<const Tracked>(alive, 0));
     std::vector<std::thread> readers;
@@ -53,11 +56,18 @@ TEST(StripedSnapshot, ConcurrentReadersSeeIntactValuesInOrder) {
         while (!stop) {
           const auto pin = snapshot.pin();
           if (pin->value != pin->copy || pin->value < last) ++violations;
+          if (pin->value != last) ++changes_seen;
           last = pin->value;
         }
       });
     }
-    for (int i = 1; i <= 500; ++i) snapshot.replace(std::make_shared<const Tracked>(alive, i));
+    for (int i = 1; i <= 500; ++i) {
+      const int seen_before = changes_seen;
+      snapshot.replace(std::make_shared<const Tracked>(alive, i));
+      if (i % 100 == 1) {
+        EXPECT_TRUE(eventually([&] { return changes_seen > seen_before; }));
+      }
+    }
     stop = true;
     for (std::thread& reader : readers) reader.join();
     EXPECT_EQ(snapshot.pin()->value, 500);

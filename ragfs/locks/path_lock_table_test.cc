@@ -354,7 +354,7 @@ TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(checker.violations(), 0);
   EXPECT_GT(checker.max_active(), 1U);
-  EXPECT_GE(granted + timeouts, 8 * 1500);
+  EXPECT_GE(granted, 8 * 1500 / 2) << "only a quarter of the requests have a short deadline";
   const PathLockCounts counts = table.counts();
   EXPECT_EQ(counts.held, 0U);
   EXPECT_EQ(counts.waiting, 0U);

@@ -247,7 +247,7 @@ TEST_P(CaseA40Cached, CopyRacingWithRemovalLeavesNoStaleEntries) {
   put_in_backend("/source", "x");
   ASSERT_TRUE(mkdir("/t"));
   auto armed = PausePoints::arm("mutation.before_backend");
-  std::jthread copier([this] { (void)cached->copy(ctx, path_of("/source"), path_of("/t/f")); });
+  std::jthread copier([this] { EXPECT_TRUE(cached->copy(ctx, path_of("/source"), path_of("/t/f"))); });
   ASSERT_TRUE(armed->wait_for_arrival());
   Context short_deadline;
   short_deadline.deadline = Deadline::in_ms(50);

@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "tests/cases/stack_fixture.h"
+#include "tests/support/eventually.h"
 #include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
@@ -302,25 +303,28 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseD37, all_stacks(), stack_name);
 class CaseD43Cached : public CachedStack {};
 TEST_P(CaseD43Cached, RepeatedlyReplacedFileIsAlwaysReadable) {
   ASSERT_TRUE(write("/f", "0"));
-  std::atomic<bool> stop{false};
+  std::atomic<int> reads{0};
   std::vector<std::jthread> readers;
   for (int t = 0; t < 2; ++t) {
-    readers.emplace_back([&, t] {
+    readers.emplace_back([&, t](const std::stop_token& stop) {
       uint64_t last = 0;
-      while (!stop) {
+      while (!stop.stop_requested()) {
         const std::string text = t == 0 ? read("/f") : read_second("/f");
         ASSERT_FALSE(text.starts_with("ERROR")) << text;
         const uint64_t value = std::stoull(text);
         ASSERT_GE(value, last) << "a read returned an older value than the previous read";
         last = value;
+        ++reads;
       }
     });
   }
   for (int i = 1; i <= 500; ++i) {
+    if (i % 50 == 1) {
+      ASSERT_TRUE(eventually([&, before = reads.load()] { return reads > before; }));
+    }
     ASSERT_TRUE(write("/next", std::to_string(i)));
     ASSERT_TRUE(cached->rename(ctx, path_of("/next"), path_of("/f")));
   }
-  stop = true;
   readers.clear();
   expect_read("/f", "500");
 }

@@ -130,6 +130,7 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
     EXPECT_FALSE(report->found) << "RAGFS_STRESS_SEED=" << config.seed << "\n" << report->text();
     scripts += report->scripts_run;
   }
+  EXPECT_GE(scripts, seeds);
   fmt::print("{} seeds, {} scripts\n", seeds, scripts);
 }
 
@@ -143,6 +144,7 @@ TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->found) << report->text();
+  EXPECT_GT(report->scripts_run, 0U);
   fmt::print("{} scripts run\n", report->scripts_run);
 }
 

@@ -108,7 +108,7 @@ class CachedTraversal : public HookedFixture {
     std::string data = kContents[random() % std::size(kContents)];
     if (path.ends_with(".dat")) data = std::string("needle\0needle\n", 14) + data;
     if (path.ends_with("utf16.md")) data = std::string("\xff\xfen\0e\0e\0d\0l\0e\0\n\0", 16);
-    (void)cached->write(ctx, at, data, 0, WriteFlag::create);
+    if (cached->write(ctx, at, data, 0, WriteFlag::create)) ++writes;
   }
   void expect_matches_backend() {
     for (const char* path : {"/", "/sub0", "/sub1/sub2", "/a.md", "/gone"}) {
@@ -139,7 +139,8 @@ class CachedTraversal : public HookedFixture {
   void run_random_rounds() {
     random.seed(seed_of_run());
     const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 60 : 12;
-    for (int round = 0; round < rounds && !HasFailure(); ++round) {
+    for (int round = 0; (round < rounds || writes < 2 * rounds) && !HasFailure(); ++round) {
+      ASSERT_LT(round, 10 * rounds) << "too few writes succeeded";
       for (int i = 0; i < 6; ++i) mutate_randomly();
       expect_matches_backend();  // partly cached
       expect_matches_backend();  // cached
@@ -148,6 +149,7 @@ class CachedTraversal : public HookedFixture {
 
   std::string root;
   std::mt19937_64 random;
+  int writes = 0;
 };
 
 TEST_F(CachedTraversal, MatchesLocalfs) {

@@ -3,6 +3,7 @@
 #include <thread>
 
 #include "tests/contract/backend_contract.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs::contract {
 namespace {
@@ -151,9 +152,10 @@ TEST_P(CaseD43, ListingsShowTheFileAndNothingElseDuringOverwrites) {
   put("/f", "0");
   std::atomic<bool> done{false};
   std::atomic<int> errors{0};
+  std::atomic<int> listings{0};
   run_concurrently(2, [&](int thread) {
     if (thread == 0) {
-      for (int i = 0; i < GetParam().rounds(300); ++i) {
+      for (int i = 0; i < GetParam().rounds(300) || listings < 10; ++i) {
         if (!fs().write(ctx, P("/f"), "content", 0, WriteFlag::create)) ++errors;
       }
       done = true;
@@ -161,6 +163,7 @@ TEST_P(CaseD43, ListingsShowTheFileAndNothingElseDuringOverwrites) {
     }
     while (!done) {
       const auto entries = fs().read_dir(ctx, P("/"));
+      ++listings;
       // The cache treats absence from a listing as proof, so the listing must always contain exactly this name.
       if (!entries || entries->size() != 1 || entries->at(0).name != "f") ++errors;
     }
@@ -228,9 +231,13 @@ TEST_P(BackendRaces, ConcurrentAppendsAreAllApplied) {
 TEST_P(BackendRaces, RemoveAllToleratesConcurrentWrites) {
   std::atomic<bool> done{false};
   std::atomic<int> errors{0};
+  std::atomic<int> writes{0};
   run_concurrently(3, [&](int i) {
     if (i == 0) {
-      for (int round = 0; round < GetParam().rounds(100); ++round) {
+      for (int round = 0; round < GetParam().rounds(100) && !HasFailure(); ++round) {
+        if (round % 10 == 0) {
+          EXPECT_TRUE(eventually([&, before = writes.load()] { return writes > before; })) << "no write succeeds";
+        }
         const std::string removed = kind(fs().remove_all(ctx, P("/t")));
         if (removed != "ok" && removed != "not_found" && removed != "directory_not_empty") ++errors;
       }
@@ -242,6 +249,7 @@ TEST_P(BackendRaces, RemoveAllToleratesConcurrentWrites) {
       const std::string created = kind(fs().ensure_parent_dirs(ctx, P(path), 0755));
       if (created != "ok" && created != "io") ++errors;
       const std::string written = kind(fs().write(ctx, P(path), "x", 0, WriteFlag::create));
+      if (written == "ok") ++writes;
       if (written != "ok" && written != "not_found") ++errors;
     }
   });

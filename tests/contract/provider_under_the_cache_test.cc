@@ -14,6 +14,13 @@ namespace {
 
 PathView path(std::string_view text) { return PathView::from_normal(text); }
 
+// On a busy machine, the default timeout would make the cache bypass the provider under test.
+CoherenceConfig config_with_long_timeout() {
+  CoherenceConfig config;
+  config.guard.operation_timeout_ms = 20'000;
+  return config;
+}
+
 struct Mount {
   std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
   std::shared_ptr<CachedFileSystem> cached;
@@ -38,7 +45,7 @@ struct Mount {
 };
 
 TEST_P(ProviderUnderTheCache, ResultsMatchTheBackend) {
-  const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, harness_.provider);
+  const auto domain = std::make_shared<CoherenceDomain>(config_with_long_timeout(), harness_.provider);
   Mount mount(domain, "/");
   ASSERT_TRUE(mount.cached->mkdir(mount.ctx, path("/d"), kDefaultDirMode));
   for (int pass = 0; pass < 3; ++pass) {
@@ -55,10 +62,11 @@ TEST_P(ProviderUnderTheCache, ResultsMatchTheBackend) {
     ASSERT_TRUE(mount.cached->remove(mount.ctx, path("/d/new")));
     EXPECT_EQ(mount.entries("/d"), 0U);
   }
+  EXPECT_EQ(mount.cached->count(CacheCounter::file_hit) > 0, GetParam().name != "disabled");
 }
 
 TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
-  const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, harness_.provider);
+  const auto domain = std::make_shared<CoherenceDomain>(config_with_long_timeout(), harness_.provider);
   std::vector<Mount> mounts;
   mounts.reserve(4);
   for (int i = 0; i < 4; ++i) mounts.emplace_back(domain, "/mount" + std::to_string(i));
@@ -72,9 +80,9 @@ TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
 }
 
 TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
-  CoherenceConfig first_config;
+  CoherenceConfig first_config = config_with_long_timeout();
   first_config.name_space = "one";
-  CoherenceConfig second_config;
+  CoherenceConfig second_config = config_with_long_timeout();
   second_config.name_space = "two";
   const auto first = std::make_shared<CoherenceDomain>(first_config, harness_.provider);
   const auto second = std::make_shared<CoherenceDomain>(second_config, harness_.provider);

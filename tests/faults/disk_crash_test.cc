@@ -193,6 +193,7 @@ class DiskCrash : public testing::Test {
       const KeyHistory& history = shared_->histories[static_cast<size_t>(key)];
       const auto found = tier_run.get(key);
       if (!found) continue;
+      ++values_checked_;
       const uint64_t version = version_of(key, *found);
       const uint64_t acked = history.acked.load();
       ASSERT_NE(version, UINT64_MAX) << where << ": corrupt value for key " << key;
@@ -210,7 +211,7 @@ class DiskCrash : public testing::Test {
   }
   int stable_survivors() {
     TierRun tier_run(directory_, max_tombstones_);
-    tier_run.recovered();
+    EXPECT_TRUE(tier_run.recovered());
     int found = 0;
     for (int key = 0; key < kStableKeys; ++key) found += tier_run.get(key).has_value() ? 1 : 0;
     return found;
@@ -219,6 +220,7 @@ class DiskCrash : public testing::Test {
   std::string directory_;
   uint64_t max_tombstones_ = 512;
   Shared* shared_ = nullptr;
+  int values_checked_ = 0;
 };
 
 using CaseB08E16 = DiskCrash;
@@ -241,6 +243,7 @@ TEST_F(CaseB08E16, KilledAtEveryStep) {
     }
   }
   EXPECT_GT(killed, 26);
+  EXPECT_GT(values_checked_, 0);
 }
 
 // The process is killed during a compaction of the tombstone log, in two consecutive runs per step.
@@ -258,7 +261,8 @@ TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
 TEST_F(DiskCrash, KilledAtRandomMoments) {
   const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 40;
   std::mt19937_64 random(seed_of_run());
-  for (int round = 0; round < rounds; ++round) {
+  for (int round = 0; round < rounds || values_checked_ == 0; ++round) {
+    ASSERT_LT(round, 10 * rounds) << "no value survived a crash";
     EXPECT_TRUE(run_and_kill("", 0, random(), static_cast<int64_t>(random() % 60'000)));
     ASSERT_NO_FATAL_FAILURE(check(fmt::format("round {}", round)));
   }
@@ -266,7 +270,7 @@ TEST_F(DiskCrash, KilledAtRandomMoments) {
 
 TEST_F(CaseE25, FlushedObjectsSurviveACrash) {
   put_stable_keys();
-  run_and_kill("disk.before_rename", 1, 5, 0);
+  ASSERT_TRUE(run_and_kill("disk.before_rename", 1, 5, 0));
   EXPECT_GE(stable_survivors(), kStableKeys * 95 / 100);
 }
 

@@ -141,13 +141,15 @@ TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
 // its eviction until the lease expires.
 void fill_up(CacheProvider& provider, bool leased) {
   const std::string value(1 << 20, 'x');
+  int stored = 0;
   for (int i = 0; i < 100; ++i) {
     const CacheKey key("fill:" + std::to_string(i));
-    (void)provider.put(key, {"", value}, {}, Deadline::in_ms(1'000));
+    if (provider.put(key, {"", value}, {}, Deadline::in_ms(1'000))) ++stored;
     if (!leased) continue;
-    if (metric(provider, "results_total{status=\"full\"}") >= 3) return;
+    if (metric(provider, "results_total{status=\"full\"}") >= 3) break;
     (void)provider.get(key, Deadline::in_ms(1'000));
   }
+  EXPECT_GT(stored, 0);
 }
 
 TEST_P(MooncakeCoherence, SegmentIsFull) {

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <atomic>
 #include <stop_token>
 #include <thread>
 
@@ -21,15 +22,16 @@ void expect_no_torn_reads(EngineProvider& writer, EngineProvider& reader) {
   constexpr int64_t kRunMs = 2'000;
   const CacheKey key("file:torn");
   ASSERT_TRUE(writer.put(key, {"", std::string(kBytes, 'a')}, {}, soon()));
+  std::atomic<int> overwrites{0};
   std::jthread overwriting([&](const std::stop_token& ended) {
     for (int i = 0; !ended.stop_requested(); ++i) {
-      (void)writer.put(key, {"", std::string(kBytes, static_cast<char>('a' + i % 26))}, {}, soon());
+      if (writer.put(key, {"", std::string(kBytes, static_cast<char>('a' + i % 26))}, {}, soon())) ++overwrites;
     }
   });
   int whole = 0;
   int missed = 0;
   const int64_t began_ns = Clock::system().monotonic_ns();
-  while (ms_since(began_ns) < kRunMs || (whole <= 20 && ms_since(began_ns) < 30'000)) {
+  while (ms_since(began_ns) < kRunMs || ((whole <= 20 || overwrites <= 20) && ms_since(began_ns) < 30'000)) {
     const GetResult got = reader.get(key, soon());
     if (!got || !got->has_value()) {
       ++missed;
@@ -43,6 +45,7 @@ void expect_no_torn_reads(EngineProvider& writer, EngineProvider& reader) {
   fmt::print("  {} whole values, {} missed, {} torn values detected\n", whole, missed,
              metric(reader, "torn_value_retries_total"));
   EXPECT_GT(whole, 20);
+  EXPECT_GT(overwrites, 20);
 }
 
 void expect_bounded_delay(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail) {

@@ -71,9 +71,11 @@ TEST_P(YuanrongCoherence, HostIsKilled) {
 TEST_P(YuanrongCoherence, WorkerIsFull) {
   run([&](Stack&) {
     const std::string value(1 << 20, 'x');
+    int stored = 0;
     for (int i = 0; i < 80; ++i) {
-      (void)provider_->put(CacheKey("fill:" + std::to_string(i)), {"", value}, {}, Deadline::in_ms(1'000));
+      if (provider_->put(CacheKey("fill:" + std::to_string(i)), {"", value}, {}, Deadline::in_ms(1'000))) ++stored;
     }
+    EXPECT_GT(stored, 0);
   });
 }
 

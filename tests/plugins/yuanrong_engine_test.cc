@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <thread>
 
 #include "ragfs/runtime/setup/engine_configs.h"
@@ -150,15 +151,19 @@ TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads) {
   for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
     ASSERT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
     ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
-    std::jthread reading([&] {
-      for (int i = 0; i < 20; ++i) {
+    std::atomic<int> values{0};
+    std::jthread reading([&](const std::stop_token& stop) {
+      while (!stop.stop_requested()) {
         const GetResult got = provider->get(CacheKey("file:a"), Deadline::in_ms(200));
         if (got && got->has_value()) {
           EXPECT_TRUE((*got)->view() == value);
+          ++values;
         }
       }
     });
+    ASSERT_TRUE(eventually([&] { return values > 0; }));
     worker.kill();
+    reading.request_stop();
     worker.start();
   }
   EXPECT_EQ(metric(*provider, "host_exits_total"), 0) << "the host must not crash";

@@ -101,23 +101,23 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     return names == backend_listing(listed) ? "" : fmt::format("/all{}: its listing is wrong", listed);
   }
 
-  void change(Instance& instance) {
+  // Returns true if the mutation succeeded.
+  bool change(Instance& instance) {
     FileSystem& fs = instance.fs();
     const Context ctx;
     const Path path = place_of(instance, file());
     const std::string from = kDirectories[1 + below(kDirectories.size() - 1)];
     const std::string to = kDirectories[1 + below(kDirectories.size() - 1)];
     switch (below(12)) {
-      case 0: (void)fs.remove(ctx, path); break;
-      case 1: (void)fs.remove_all(ctx, *Path::parse("/all" + from)); break;
-      case 2: (void)fs.rename(ctx, *Path::parse("/all" + from), *Path::parse("/all" + to)); break;
-      case 3: (void)fs.rename(ctx, path, *Path::parse("/all" + file())); break;
-      case 4: (void)fs.write(ctx, path, text(), 0, WriteFlag::append); break;
-      case 5: (void)fs.truncate(ctx, path, below(6)); break;
-      case 6: (void)fs.copy(ctx, path, *Path::parse("/all" + file())); break;
+      case 0: return fs.remove(ctx, path).has_value();
+      case 1: return fs.remove_all(ctx, *Path::parse("/all" + from)).has_value();
+      case 2: return fs.rename(ctx, *Path::parse("/all" + from), *Path::parse("/all" + to)).has_value();
+      case 3: return fs.rename(ctx, path, *Path::parse("/all" + file())).has_value();
+      case 4: return fs.write(ctx, path, text(), 0, WriteFlag::append).has_value();
+      case 5: return fs.truncate(ctx, path, below(6)).has_value();
+      case 6: return fs.copy(ctx, path, *Path::parse("/all" + file())).has_value();
       default:
-        (void)fs.ensure_parent_dirs(ctx, path, kDefaultDirMode);
-        (void)fs.write(ctx, path, text(), 0, WriteFlag::create);
+        return fs.ensure_parent_dirs(ctx, path, kDefaultDirMode) && fs.write(ctx, path, text(), 0, WriteFlag::create);
     }
   }
 
@@ -139,7 +139,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
 TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
   const int runs = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
   constexpr int kSteps = 150;
-  int runs_with_hits = 0;
+  int meaningful_runs = 0;
   for (int run_index = 0; run_index < runs; ++run_index) {
     const Config config = any_config();
     std::filesystem::create_directories(root + "/files/a/b");
@@ -148,25 +148,26 @@ TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
       auto instance = open(config);
       if (!instance) return 1;
       const size_t killed_at = one_in(3) ? below(kSteps) : kSteps;
+      int changes = 0;
       for (size_t step = 0; step < kSteps; ++step) {
         if (step == killed_at) (void)::kill(::getpid(), SIGKILL);
-        if (one_in(3)) change(*instance);
+        if (one_in(3) && change(*instance)) ++changes;
         if (const std::string wrong = check(*instance); !wrong.empty()) {
           fmt::print(stderr, "run {} step {}: {}\n", run_index, step, wrong);
           return 2;
         }
       }
-      const bool had_hits = instance->cache_report().hits > 0;
-      return close(*instance) ? (had_hits ? 10 : 0) : 3;
+      const bool is_meaningful = changes >= 10 && instance->cache_report().hits > 0;
+      return close(*instance) ? (is_meaningful ? 10 : 0) : 3;
     });
     const int ended = child.wait();
-    runs_with_hits += ended == 10 ? 1 : 0;
+    meaningful_runs += ended == 10 ? 1 : 0;
     ASSERT_TRUE(ended == 0 || ended == 10 || ended == -SIGKILL)
         << ended << " in run " << run_index << " of seed " << seed;
     random.discard(1'000);
     while (one_in(2)) edit();
   }
-  EXPECT_GT(runs_with_hits, 0) << "of seed " << seed;
+  EXPECT_GT(meaningful_runs, 0) << "no run had both hits and successful mutations, with seed " << seed;
 }
 
 INSTANTIATE_TEST_SUITE_P(Engines, RandomRestarts, ::testing::Values(Engine::redis, Engine::disk),

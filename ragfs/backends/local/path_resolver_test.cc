@@ -73,22 +73,30 @@ TEST_F(PathResolver, ConcurrentRenamesDoNotLeadOutside) {
   const auto outside = static_cast<int64_t>(host_stat(base / "f").st_ino);
   const OwnedFd top = open_root();
   std::atomic<bool> done{false};
+  std::atomic<int> attacks{0};
   std::thread attacker([&] {
     while (!done) {
       EXPECT_EQ(real.renameat2(top.get(), "dir", top.get(), "link", RENAME_EXCHANGE), 0);
       EXPECT_EQ(real.renameat2(top.get(), "a/b", top.get(), "b", 0), 0);
       EXPECT_EQ(real.renameat2(top.get(), "b", top.get(), "a/b", 0), 0);
+      ++attacks;
     }
   });
   int escapes = 0;
-  for (int i = 0; i < 10'000; ++i) {
+  int resolved = 0;
+  const Deadline deadline = Deadline::in_ms(60'000);
+  for (int i = 0; (i < 10'000 || attacks < 100 || resolved < 100) && !deadline.expired(); ++i) {
     for (const char* path : {"dir/f", "a/b/up"}) {
-      escapes += inode_or_error(resolve_without_openat2(real, top.get(), path, O_RDONLY, Symlinks::beneath)) == outside;
+      const int64_t inode = inode_or_error(resolve_without_openat2(real, top.get(), path, O_RDONLY, Symlinks::beneath));
+      resolved += inode > 0;
+      escapes += inode == outside;
     }
   }
   done = true;
   attacker.join();
   EXPECT_EQ(escapes, 0);
+  EXPECT_GE(attacks, 100);
+  EXPECT_GE(resolved, 100);
 }
 
 TEST_F(PathResolver, IsUsedWhenTheProbeOfOpenat2Fails) {

@@ -77,14 +77,17 @@ TEST(ListingCodec, RejectsTruncatedInput) {
 TEST(ListingCodec, HandlesCorruptInputSafely) {
   const std::string packed = pack_listing(sample_entries(10));
   std::minstd_rand random(seed_of_run());
+  int parsed = 0;
   for (int round = 0; round < 20'000; ++round) {
     std::string damaged = packed;
     for (int i = 0; i < 3; ++i) damaged[random() % damaged.size()] = static_cast<char>(random());
     const auto view = ListingView::parse(damaged);
     if (!view || view->size() > 1'000) continue;
+    ++parsed;
     EXPECT_EQ(view->entries().size(), view->size());
     (void)view->find("name-7919");
   }
+  EXPECT_GT(parsed, 0);
 }
 
 TEST(ListingCodec, RejectsAnOversizedCount) {

@@ -17,6 +17,7 @@ TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
   std::minstd_rand random(seed_of_run());
   std::map<uint64_t, Blocks> held;  // keyed by the offset of the first block
   std::vector<bool> used((1 << 20) / Arena::kMinBlock);
+  int allocations = 0;
   for (int round = 0; round < 5'000; ++round) {
     if (random() % 2 == 0 && !held.empty()) {
       const auto one = held.begin();
@@ -31,6 +32,7 @@ TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
     }
     const auto taken = arena->allocate({random() % 70'000 + 1, random() % 9'000}, Deadline::in_ms(0));
     if (!taken) continue;
+    ++allocations;
     for (const auto& block : *taken) {
       EXPECT_EQ(block.offset % block.size, 0U);
       for (uint64_t at = 0; at < block.size; at += Arena::kMinBlock) {
@@ -40,6 +42,7 @@ TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
     }
     held[taken->front().offset] = *taken;
   }
+  EXPECT_GT(allocations, 500);
   for (const auto& [offset, blocks] : held) arena->release(blocks);
   EXPECT_EQ(arena->used_bytes(), 0U);
   EXPECT_TRUE(arena->allocate({1 << 20}, Deadline::in_ms(0))) << "free blocks must coalesce";

@@ -136,14 +136,13 @@ TEST_F(CaseA20Health, BlockedWritersDoNotAffectHealthOrOtherPaths) {
   write("/m/cool", "data");
   auto armed = PausePoints::arm("mutation.before_backend");
   std::vector<std::jthread> writers;
-  std::atomic<int> finished{0};
+  std::atomic<int> written{0};
   for (int i = 0; i < 200; ++i) {
     writers.emplace_back([&] {
       Context ctx;
       ctx.deadline = Deadline::in_ms(20'000);
       ctx.disable_auto_pathlock = true;  // wait for the cache's mutation lock instead of failing with a conflict
-      (void)instance_->fs().write(ctx, *Path::parse("/m/hot"), "new", 0, WriteFlag::create);
-      ++finished;
+      if (instance_->fs().write(ctx, *Path::parse("/m/hot"), "new", 0, WriteFlag::create)) ++written;
     });
   }
   ASSERT_TRUE(armed->wait_for_arrival());
@@ -152,9 +151,10 @@ TEST_F(CaseA20Health, BlockedWritersDoNotAffectHealthOrOtherPaths) {
   const auto fast = try_fast_path("/api/v1/files?path=/m/cool");
   EXPECT_EQ(fast ? fast->status : handle_on_worker().status, 200U);
   EXPECT_TRUE(instance_->fs().write(Context(), *Path::parse("/m/other"), "x", 0, WriteFlag::create));
+  EXPECT_EQ(written.load(), 0) << "the writers were not blocked";
   armed->release();
   writers.clear();
-  EXPECT_EQ(finished.load(), 200);
+  EXPECT_GT(written.load(), 0);
   PausePoints::clear();
 }
 

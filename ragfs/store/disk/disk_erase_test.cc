@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "tests/support/disk_tier_fixture.h"
+#include "tests/support/eventually.h"
 #include "tests/support/hooks/pause_points.h"
 
 namespace ragfs {
@@ -136,8 +137,7 @@ TEST_F(DiskErase, DelayedCompactionKeepsNewerTombstones) {
   ASSERT_TRUE(write({record("gone", "old")}).has_value());
   EXPECT_FALSE(tier_->erase(hash64(std::string_view("gone")), tier_->index().latest_generation(), Deadline::in_ms(20)));
   log->release();
-  const Deadline deadline = Deadline::in_ms(20'000);
-  while (tier_->tombstones().pending() > 0 && !deadline.expired()) std::this_thread::yield();
+  EXPECT_TRUE(eventually([&] { return tier_->tombstones().pending() == 0; }));
   compaction->release();
   restart();
   EXPECT_EQ(read("gone"), std::nullopt);

@@ -197,6 +197,7 @@ TEST_F(CaseD05, CorruptedByteInAnyFileIsNeverServed) {
   ASSERT_TRUE(erase("k3"));
   tier_->close(Deadline::in_ms(5'000));
   tier_.reset();
+  int served = 0;
   for (const char* suffix : {".data", ".meta", "TOMBSTONES", "OWNER"}) {
     const std::string path = only_file(suffix);
     std::ifstream in(path, std::ios::binary);
@@ -210,6 +211,7 @@ TEST_F(CaseD05, CorruptedByteInAnyFileIsNeverServed) {
       if (start(config()).has_value()) {
         for (const auto& [key, value] : expected) {
           const auto got = read(key);
+          if (got) ++served;
           EXPECT_TRUE(!got || (*got == value && key != "k3")) << suffix << " " << key;
         }
       }
@@ -218,6 +220,7 @@ TEST_F(CaseD05, CorruptedByteInAnyFileIsNeverServed) {
       std::filesystem::rename(backup, directory_);
     }
   }
+  EXPECT_GT(served, 0) << "not even the intact records were served";
 }
 
 TEST_F(DiskTierTest, TruncatedDataFileIsQuarantined) {

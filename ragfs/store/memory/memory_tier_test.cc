@@ -239,6 +239,7 @@ TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
 TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
   auto tier = make_tier({.capacity_bytes = 4 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
   std::mt19937_64 random(seed_of_run());
+  int atomic_puts = 0;
   for (int i = 0; i < 30'000; ++i) {
     const std::string key = fmt::format("a:{}", random() % 500);
     switch (random() % 5) {
@@ -249,12 +250,13 @@ TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
         const std::vector<MemoryTier::Item> items = {
             {.key = key, .hash = hash64(key), .head = "", .tail = value},
             {.key = second, .hash = hash64(second), .head = "", .tail = value}};
-        (void)tier->put_atomic(items);
+        if (tier->put_atomic(items)) ++atomic_puts;
         break;
       }
-      default: (void)put(*tier, key, std::string(random() % 3000, 'y')); break;
+      default: ASSERT_TRUE(put(*tier, key, std::string(random() % 3000, 'y'))); break;
     }
   }
+  EXPECT_GT(atomic_puts, 0);
   tier->clear();
   // The owner has no objects left, so its whole share is available again.
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("a:{}", i), std::string(1000, 'z')));
@@ -410,8 +412,10 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
   const std::vector<std::string> keys{"k0", "k1", "k2", "k3"};
   std::atomic<bool> stop{false};
   std::atomic<int> older_values_seen{0};
+  std::atomic<int> values_seen{0};
+  const Deadline deadline = Deadline::in_ms(60'000);
   std::jthread writer([&] {
-    for (int round = 1; round <= 20'000; ++round) {
+    for (int round = 1; round <= 20'000 || (values_seen < 1'000 && !deadline.expired()); ++round) {
       const std::string value = fmt::format("{:08}", round);
       std::vector<MemoryTier::Item> items(keys.size());
       for (size_t i = 0; i < keys.size(); ++i) {
@@ -428,6 +432,7 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
       for (int i = 0; i < 8; ++i) {
         const std::string value = get_text(*tier, keys[random() % keys.size()]);
         if (value == "<miss>") continue;
+        ++values_seen;
         const int round = std::stoi(value);
         if (round < last_round) ++older_values_seen;
         last_round = round;
@@ -437,12 +442,14 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
   writer.join();
   reader.join();
   EXPECT_EQ(older_values_seen, 0);
+  EXPECT_GE(values_seen, 1'000);
 }
 
 // Several threads run all operations on few keys with little memory. Pinned values must stay intact.
 TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
   auto tier = make_tier({.capacity_bytes = 2 << 20, .max_objects = 3000, .shards = 2});
   std::atomic<int> broken{0};
+  std::atomic<int> hits{0};
   const auto work = [&](uint64_t seed) {
     std::mt19937_64 random(seed);
     std::vector<std::pair<Bytes, uint64_t>> held(8);
@@ -453,6 +460,7 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
       if (action < 60) {
         const auto found = get(*tier, key);
         if (!found) continue;
+        ++hits;
         held[random() % held.size()] = {found.value_or(Bytes()), key_number};
         auto& [bytes, number] = held[random() % held.size()];
         if (!bytes.empty() && bytes.view() != value_of(number, bytes.size())) ++broken;
@@ -474,6 +482,7 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
     for (uint64_t i = 0; i < 4; ++i) threads.emplace_back(work, seed + i);
   }
   EXPECT_EQ(broken, 0);
+  EXPECT_GT(hits, 1'000);
   tier->clear();
   const MemoryTierStats stats = tier->stats();
   EXPECT_EQ(stats.objects, 0U);
@@ -558,6 +567,7 @@ TEST(CaseE07, BurstStaysInBudgetAndReturnsCorrectValues) {
     ASSERT_EQ(value.value_or(Bytes()).view(), value_of(i, 1000));
   }
   const MemoryTierStats stats = tier->stats();
+  EXPECT_GT(found, 0U);
   EXPECT_EQ(found, stats.objects);
   EXPECT_EQ(stats.inserts, stats.evictions + stats.objects);
   EXPECT_LE(stats.resident_bytes, size_t{4} << 20);

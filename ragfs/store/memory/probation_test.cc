@@ -45,7 +45,7 @@ TEST(Probation, PrefetchedObjectsMayUseFreeMemory) {
 
 TEST(Probation, RequestedObjectsLeaveProbation) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
-  (void)fill_with_used(*tier);
+  ASSERT_GT(fill_with_used(*tier), 0U);
   for (int i = 0; i < 100; ++i) {
     ASSERT_TRUE(put(*tier, fmt::format("ahead{}", i), kValue, kProbation));
     if (i < 50) {
@@ -71,7 +71,7 @@ TEST(Probation, ReusedObjectsSurviveAScan) {
 
 TEST(Probation, PeekDoesNotEndProbation) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
-  (void)fill_with_used(*tier);
+  ASSERT_GT(fill_with_used(*tier), 0U);
   const uint64_t hits = tier->stats().hits;
   for (int i = 0; i < 100; ++i) {
     const std::string key = fmt::format("ahead{}", i);
@@ -94,7 +94,7 @@ TEST(Probation, UnrequestedObjectsAreEvictedAfterPrefetchingStops) {
 // Prefetching a requested object does not put it on probation, and a normal put ends probation.
 TEST(Probation, OverwriteNeverDemotesAnObject) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
-  (void)fill_with_used(*tier);
+  ASSERT_GT(fill_with_used(*tier), 0U);
   const auto store = [&](const char* name, MemoryTier::PutOptions options) {
     for (int i = 0; i < 50; ++i) ASSERT_TRUE(put(*tier, fmt::format("{}{}", name, i), kValue, options));
   };

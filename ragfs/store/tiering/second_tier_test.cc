@@ -282,12 +282,10 @@ TEST_F(CaseE01SecondTier, FenceDuringManyConcurrentCalls) {
     for (int i = 0; !stop_now.load(); ++i) put(fmt::format("new{}", i), "x");
   });
   const uint64_t before = tier_->shards()[0]->disk()->count(DiskCounter::hits);
-  const Deadline deadline = Deadline::in_ms(20'000);
-  while (tier_->shards()[0]->disk()->count(DiskCounter::hits) < before + 100 && !deadline.expired())
-    std::this_thread::yield();
+  EXPECT_TRUE(wait_until([&] { return tier_->shards()[0]->disk()->count(DiskCounter::hits) >= before + 100; }));
   files_.add(Fault("openat", EROFS).times(-1));
   files_.add(Fault("pwrite", EROFS).times(-1));
-  while (!logged("action=release_offload_queue") && !deadline.expired()) std::this_thread::yield();
+  EXPECT_TRUE(wait_until([&] { return logged("action=release_offload_queue"); }));
   EXPECT_TRUE(tier_->shards()[0]->disk()->fence().fenced());
   EXPECT_EQ(tier_->get("k1", hash("k1"), Deadline::in_ms(5'000)), std::nullopt);
   stop_now = true;
