@@ -19,9 +19,10 @@ TEST_P(CaseE05Cached, RejectedUpdateInvalidatesOldValue) {
     open_stack({}, {});
     ASSERT_TRUE(write("/f", "v1"));
     expect_read("/f", "v1");
-    provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = code});
+    const auto rule = provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = code});
     ASSERT_TRUE(write("/f", "v2"));
     expect_read("/f", "v2");
+    EXPECT_GT(provider->fired(rule), 0U);
     provider->clear_rules();
     expect_read("/f", "v2");
   }

@@ -44,9 +44,10 @@ TEST_F(StrictTest, FailedPutReturnsCacheNotUpdated) {
 TEST_F(StrictTest, RejectedPutSucceedsIfTheOldEntryIsDeleted) {
   ASSERT_TRUE(write("/f", "old"));
   for (const ErrorCode code : {ErrorCode::too_large, ErrorCode::full, ErrorCode::invalid_argument}) {
-    provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = code});
+    const auto rule = provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = code});
     EXPECT_TRUE(write("/f", kind_name(code)));
     EXPECT_EQ(read("/f"), kind_name(code));
+    EXPECT_GT(provider->fired(rule), 0U);
     provider->clear_rules();
   }
 }

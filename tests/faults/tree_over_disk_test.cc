@@ -103,6 +103,7 @@ TEST_F(CaseD01E17, IoErrorsAtAnyRateAreMisses) {
     }
     exercise(fmt::format("every {}th call fails", nth));
     exercise(fmt::format("every {}th call still fails", nth));
+    EXPECT_GT(files_.fired(), 0) << nth;
     if (nth == 1) {
       ASSERT_TRUE(wait_until([&] { return second().shards()[0]->disk()->fence().fenced(); }));
       exercise("fenced");

@@ -102,12 +102,14 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack&) {
-    for (size_t i = 0; i < 20; ++i) {
+    for (size_t i = 0, moved = 0; moved < 20; ++i) {
+      ASSERT_LT(i, 1'000U) << "the cluster has no keys";
       const std::string key = group.node(i % 3).cli({"RANDOMKEY"});
       if (key.find(':') == std::string::npos) continue;
       const int slot = redis::key_slot(key);
       const size_t from = group.owner(slot);
       group.migrate(slot, from, (from + 1) % 3);
+      ++moved;
     }
   });
 }
@@ -122,24 +124,26 @@ TEST_P(RedisCoherence, EverythingIsFlushed) {
   });
 }
 
-void exhaust_memory(const RedisServer& server, const std::string& policy) {
+void exhaust_memory(const RedisServer& server, const std::string& policy, const std::function<bool()>& took_effect) {
   server.cli({"CONFIG", "SET", "maxmemory-policy", policy});
   // The limit is below the current usage, so the server is full for every write.
   server.cli({"CONFIG", "SET", "maxmemory", "1mb"});
+  EXPECT_TRUE(eventually(took_effect)) << "the server is not full";
   run_workload_for(1'500);
   server.cli({"CONFIG", "SET", "maxmemory", "0"});
 }
 
 TEST_P(RedisCoherence, ServerIsFullWithoutEviction) {
   const RedisServer server;
-  run(config_for(server.endpoint()), [&](Stack&) { exhaust_memory(server, "noeviction"); });
+  run(config_for(server.endpoint()), [&](Stack&) {
+    exhaust_memory(server, "noeviction", [&] { return server.cli({"INFO", "errorstats"}).contains("errorstat_OOM"); });
+  });
 }
 
 TEST_P(RedisCoherence, ServerIsFullAndEvicts) {
   const RedisServer server;
   run(config_for(server.endpoint()), [&](Stack&) {
-    exhaust_memory(server, "allkeys-lfu");
-    EXPECT_NE(server.cli({"INFO", "stats"}).find("evicted_keys:"), std::string::npos);
+    exhaust_memory(server, "allkeys-lfu", [&] { return !server.cli({"INFO", "stats"}).contains("evicted_keys:0"); });
   });
 }
 

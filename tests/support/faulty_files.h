@@ -62,6 +62,12 @@ class FaultyFiles final : public PosixFiles {
   void clear() {
     const MutexLock lock(mutex_);
     faults_.clear();
+    fired_ = 0;
+  }
+  // The number of calls that a fault has affected since clear().
+  int fired() {
+    const MutexLock lock(mutex_);
+    return fired_;
   }
   int calls(const std::string& call) {
     const MutexLock lock(mutex_);
@@ -279,6 +285,7 @@ class FaultyFiles final : public PosixFiles {
         }
         if (fault.left == 0 || ++fault.matched % fault.period != 0) continue;
         if (fault.left > 0) --fault.left;
+        ++fired_;
         hit.error = -fault.error;
         hit.max_bytes = fault.max_bytes;
         hit.dropped = fault.dropped;
@@ -303,6 +310,7 @@ class FaultyFiles final : public PosixFiles {
   PosixFiles& real_;
   Mutex mutex_;
   std::vector<Fault> faults_ RAGFS_GUARDED_BY(mutex_);
+  int fired_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, int> counts_ RAGFS_GUARDED_BY(mutex_);
   std::map<int, std::string> paths_ RAGFS_GUARDED_BY(mutex_);
 };

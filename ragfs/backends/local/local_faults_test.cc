@@ -150,6 +150,7 @@ TEST_F(LocalFaults, EveryFailedCallIsReportedAndLeavesOldOrNewContent) {
 }
 
 TEST_F(LocalFaults, RetriesInterruptedCalls) {
+  int interrupted = 0;
   for (const TestedCall& operation : operations()) {
     for (const char* call : kCalls) {
       if (std::string_view(call) == "close") continue;  // close must not be retried after EINTR
@@ -159,8 +160,10 @@ TEST_F(LocalFaults, RetriesInterruptedCalls) {
       files.add(Fault(call, EINTR).times(3));
       const Error error = operation.run(*fs, ctx);
       EXPECT_EQ(error.code, ErrorCode::cancelled) << error.text();
+      interrupted += files.fired();
     }
   }
+  EXPECT_GT(interrupted, 100) << "too few faults were injected";
 }
 
 TEST_F(LocalFaults, FailedLookupIsNotReportedAsMissingOrEmpty) {
@@ -379,6 +382,7 @@ TEST_F(CaseA37, ReadAndCopyOfReplacedFileReturnOldContent) {
   files.add(Fault("copy_file_range").run(replace));
   ASSERT_EQ(kind(fs->copy(ctx, P("/f"), P("/copy"))), "ok");
   EXPECT_EQ(host_read(root / "copy"), "old content");
+  EXPECT_EQ(files.fired(), 2);
 }
 
 TEST_F(LocalFaults, CopyWorksWithoutCopyFileRange) {
@@ -388,6 +392,7 @@ TEST_F(LocalFaults, CopyWorksWithoutCopyFileRange) {
     files.add(Fault("copy_file_range", error).times(-1));
     ASSERT_EQ(kind(fs->copy(ctx, P("/f"), P("/copy"))), "ok");
     EXPECT_EQ(host_read(root / "copy"), content);
+    EXPECT_GT(files.fired(), 0);
     files.clear();
   }
   files.add(Fault("copy_file_range").at_most(1000));
@@ -400,6 +405,7 @@ TEST_F(LocalFaults, CreateNewWorksWithoutRenameNoReplace) {
   files.add(Fault("renameat2", EINVAL).times(-1));
   EXPECT_EQ(put("/f", "one", WriteFlag::create_new), "ok");
   EXPECT_EQ(put("/f", "two", WriteFlag::create_new), "already_exists");
+  EXPECT_GT(files.fired(), 0);
   EXPECT_EQ(host_read(root / "f"), "one");
   EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
 }
@@ -431,6 +437,7 @@ TEST_F(CaseB14, CompletesShortTransfers) {
   EXPECT_EQ(fs->read(ctx, P("/f"), 100'001, 0)->view(), content);
   ASSERT_EQ(kind(fs->copy(ctx, P("/f"), P("/g"))), "ok");
   EXPECT_TRUE(get("/g") == get("/f"));
+  EXPECT_GT(files.fired(), 100);
 }
 
 // With RAGFS_TEST_FULL, the file exceeds the 2 GiB that one system call can transfer. Otherwise it has 64 MiB.

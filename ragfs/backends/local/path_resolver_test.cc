@@ -105,6 +105,7 @@ TEST_F(PathResolver, IsUsedWhenTheProbeOfOpenat2Fails) {
   std::filesystem::create_directory(root / "d");
   EXPECT_EQ(put("/d/f", "content"), "ok");
   EXPECT_EQ(get("/d/f"), "content");
+  EXPECT_GT(files.fired(), 0);
 }
 
 }  // namespace

@@ -171,7 +171,7 @@ TEST_P(CaseA22File, RecoversTheMessagesOfAKilledConsumer) {
     if (child == 0) {
       const auto store = open();
       if (before_commit) PausePoints::set_handler("queue.before_commit", [] { ::kill(::getpid(), SIGKILL); });
-      (void)store->take("q").has_value();
+      if (!store->take("q") || before_commit) ::_exit(1);
       ::kill(::getpid(), SIGKILL);
     }
     int status = 0;

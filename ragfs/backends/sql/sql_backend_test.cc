@@ -261,6 +261,7 @@ TEST_F(SqlBackendTest, MutationsAreAtomicWhenTheProcessIsKilled) {
       int status = 0;
       ASSERT_EQ(::waitpid(child, &status, 0), child);
       finished = WIFEXITED(status);
+      ASSERT_FALSE(finished && killed_at == 1) << "no pause point was reached";
       open();
       if (!finished) {
         ASSERT_EQ(snapshot(), before);

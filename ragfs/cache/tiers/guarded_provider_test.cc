@@ -124,7 +124,7 @@ TEST_F(GuardedProviderTest, ClosesAfterASuccessfulProbe) {
   create_guard({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 1});
   fake->works = false;
   fake->healthy = false;
-  (void)get();
+  EXPECT_FALSE(get());
   ASSERT_EQ(guard->state(), BreakerState::open);
   const Deadline until = Deadline::in_ms(10'000);
   while (fake->probes < 3 && !until.expired()) EXPECT_EQ(get().error().code, ErrorCode::would_block);
@@ -143,7 +143,7 @@ TEST_F(GuardedProviderTest, ReportsTimeSpentOpen) {
   create_guard({.failures_to_open = 1, .first_pause_ms = 20, .max_pause_ms = 20});
   EXPECT_EQ(guard->counts().open_ns, 0U);
   fake->works = false;
-  (void)get();
+  EXPECT_FALSE(get());
   const Deadline until = Deadline::in_ms(10'000);
   fake->works = true;
   while (!get() && !until.expired()) {
@@ -161,12 +161,12 @@ TEST_F(GuardedProviderTest, BackoffGrowsToItsLimit) {
   fake->healthy = false;
   // A pause starts inside a call, so measure from before that call.
   int64_t last_ns = Clock::system().monotonic_ns();
-  (void)get();
+  EXPECT_FALSE(get());
   std::vector<int64_t> pauses_ns;
   const Deadline until = Deadline::in_ms(10'000);
   for (uint64_t seen = 0; seen < 8 && !until.expired();) {
     const int64_t before_ns = Clock::system().monotonic_ns();
-    (void)get();
+    EXPECT_FALSE(get());
     if (fake->probes == seen) continue;
     seen = fake->probes;
     const int64_t now_ns = Clock::system().monotonic_ns();
@@ -185,12 +185,12 @@ TEST_F(GuardedProviderTest, BackoffHasJitter) {
   fake->healthy = false;
   const auto now_ns = [] { return Clock::system().monotonic_ns(); };
   int64_t opened_ns = now_ns();
-  (void)get();
+  EXPECT_FALSE(get());
   int64_t shortest_ns = INT64_MAX;
   const Deadline until = Deadline::in_ms(20'000);
   for (uint64_t seen = 0; shortest_ns >= 4'000'000 && !until.expired();) {
     const int64_t before_ns = now_ns();
-    (void)get();
+    EXPECT_FALSE(get());
     if (fake->probes == seen) continue;
     seen = fake->probes;
     shortest_ns = std::min(shortest_ns, now_ns() - opened_ns);
@@ -218,7 +218,7 @@ TEST_F(GuardedProviderTest, OldFailuresDoNotCount) {
   create_guard({.failures_to_open = 3, .window_ms = 1, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000});
   fake->works = false;
   for (int i = 0; i < 20; ++i) {
-    (void)get();
+    EXPECT_FALSE(get());
     const Deadline past = Deadline::in_ms(2);
     while (!past.expired()) std::this_thread::yield();
   }
