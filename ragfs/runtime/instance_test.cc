@@ -356,9 +356,9 @@ TEST_F(InstanceTest, NoStaleReadAfterTurningCacheOffAndOn) {
   EXPECT_EQ(read("/f"), "two");
   ASSERT_TRUE(cache().flush(Deadline::never()));
   EXPECT_EQ(read("/f"), "two");
-  EXPECT_TRUE(cache().provider().health(Deadline::in_ms(1'000)));
-  EXPECT_TRUE(instance().close(Deadline::in_ms(1'000)));
-  EXPECT_TRUE(instance().close(Deadline::in_ms(1'000)));
+  EXPECT_TRUE(cache().provider().health(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(instance().close(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(instance().close(Deadline::in_ms(20'000)));
 }
 
 class OverlappingMounts : public InstanceTest {

@@ -125,7 +125,8 @@ class CaseF07 : public CachedStack {};
 // Reported bug: an outage under load filled the connection pool with hung calls, and the client never recovered.
 TEST_P(CaseF07, HitsResumeAfterOutageUnderLoad) {
   CoherenceConfig config;
-  config.guard = {.operation_timeout_ms = 5, .concurrency = 4, .first_pause_ms = 1, .max_pause_ms = 5};
+  config.guard = {
+      .operation_timeout_ms = 5, .concurrency = 4, .window_ms = 3'600'000, .first_pause_ms = 1, .max_pause_ms = 5};
   open_stack(config, {});
   ProviderCapabilities remote = ScriptedProvider::all_capabilities();
   remote.zero_copy = false;

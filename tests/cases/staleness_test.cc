@@ -90,7 +90,7 @@ TEST_P(CaseD05, CorruptedByteIsAMissAndIsCounted) {
   ProviderCapabilities remote = ScriptedProvider::all_capabilities();
   remote.zero_copy = false;  // of the hits in this process's memory, only a sample is verified
   provider->set_capabilities(remote);
-  domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), provider);
+  domain = std::make_shared<CoherenceDomain>(with_long_timeout({}), provider);
   cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
   put_in_backend("/f", "0123456789");
   EXPECT_EQ(read("/f"), "0123456789");

@@ -60,10 +60,14 @@ TEST_F(CapabilityFallback, RangeReadUsesTheWholeEntry) {
 
 TEST_F(CapabilityFallback, RemoteCallsHaveATimeoutAndAConcurrencyLimit) {
   open_with_capabilities([](ProviderCapabilities& c) { c.zero_copy = false; });
+  CoherenceConfig config;
+  config.guard.operation_timeout_ms = 100;
+  open_over(config, {});
   put_in_backend("/f", "from the backend");
   provider->add_rule({.op = Op::get, .times = 1, .delay_ms = 600'000});
   EXPECT_EQ(read("/f"), "from the backend") << "the read falls back after the provider's timeout";
   EXPECT_GE(domain->provider().counts().errors[static_cast<size_t>(ErrorCode::timeout)], 1U);
+  provider->clear_rules();
   const auto measured = std::make_shared<contract::MeasuringProvider>(provider, 2, 100);
   GuardedProvider guarded(measured, {.operation_timeout_ms = 20'000, .concurrency = 1});
   std::vector<std::jthread> threads;

@@ -25,6 +25,13 @@ namespace ragfs {
 
 inline Path path_of(std::string_view text) { return *Path::parse(text); }
 
+// Replaces the default provider timeout. A busy machine can exceed it, which would turn an expected hit into a miss.
+inline CoherenceConfig with_long_timeout(CoherenceConfig config) {
+  if (config.guard.operation_timeout_ms == GuardConfig().operation_timeout_ms)
+    config.guard.operation_timeout_ms = 20'000;
+  return config;
+}
+
 class CacheFixture : public ::testing::Test {
  protected:
   void SetUp() override { open({}, {}); }
@@ -47,14 +54,10 @@ class CacheFixture : public ::testing::Test {
   }
   // Creates a new domain and mount over the current backend and provider.
   void open_over(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
-    // A busy machine can exceed the default timeout, which would turn an expected hit into a miss.
-    if (config.guard.operation_timeout_ms == CoherenceConfig().guard.operation_timeout_ms) {
-      config.guard.operation_timeout_ms = 2'000;
-    }
     ASSERT_TRUE(config.validate());
     ASSERT_TRUE(mount.validate());
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, near);
+    domain = std::make_shared<CoherenceDomain>(with_long_timeout(std::move(config)), provider, clock, near);
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
 

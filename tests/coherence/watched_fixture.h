@@ -16,7 +16,7 @@ namespace ragfs {
 
 class WatchedFixture : public CacheFixture {
  protected:
-  // For tests that wait out the bound. It is long enough to survive a stall of the machine.
+  // For tests that advance a ManualClock past the bound.
   static constexpr int64_t kLateBoundMs = 500;
 
   using Fault = stress::WatchedFileSystem::Fault;
@@ -37,7 +37,7 @@ class WatchedFixture : public CacheFixture {
     faults.read_error = 1'000'000;
     watched = std::make_shared<stress::WatchedFileSystem>(backend, oracle, faults, 1);
     watched->set_faults_enabled(false);
-    domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, near);
+    domain = std::make_shared<CoherenceDomain>(with_long_timeout(std::move(config)), provider, clock, near);
     cached = std::make_shared<CachedFileSystem>(watched, domain, mount);
   }
   void close_watched() {

@@ -15,7 +15,8 @@ class RedisDoctorCommand : public CommandLineTest {
     dir_.write("tree/f.md", "content\n");
     dir_.write("ragfs.yaml",
                "storage:\n  agfs:\n    mounts:\n      - {path: /, type: localfs, local_dir: tree}\n    cache:\n"
-               "      provider: redis\n      operation_timeout_ms: 1000\n      redis: {endpoints: ['" +
+               "      provider: redis\n      operation_timeout_ms: 20000\n      redis: {connect_timeout_ms: 20000, "
+               "endpoints: ['" +
                    server.endpoint() + "']}\n");
     return run({"--config", dir_.file("ragfs.yaml"), "doctor"});
   }

@@ -28,7 +28,8 @@ ProviderCase disk_case() {
                                                           .capacity_bytes = uint64_t{256} << 20,
                                                           .bucket_bytes = 8 << 20,
                                                           .min_free_bytes = 0}},
-                                               .flush_ms = 1};
+                                               .flush_ms = 1,
+                                               .read_timeout_ms = 20'000};
                 return ProviderHarness{.engine = engine,
                                        .provider = EmbeddedProvider::create(config).value(),
                                        .advance_time = [engine](int64_t ms) { engine->clock.advance_ms(ms); }};

@@ -244,8 +244,11 @@ TEST(EngineHost, CloseKillsSuspendedHostAtDeadline) {
 TEST(EngineHost, BreakerShedsCallsToSuspendedHost) {
   const ExampleEngine example;
   const std::shared_ptr<EngineProvider> provider = EngineProvider::create(example.config(false)).value();
-  GuardedProvider guarded(
-      provider, {.operation_timeout_ms = 50, .failures_to_open = 3, .first_pause_ms = 60'000, .max_pause_ms = 60'000});
+  GuardedProvider guarded(provider, {.operation_timeout_ms = 50,
+                                     .failures_to_open = 3,
+                                     .window_ms = 3'600'000,
+                                     .first_pause_ms = 60'000,
+                                     .max_pause_ms = 60'000});
   signal_host(*provider, SIGSTOP);
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
   const int64_t began_ns = Clock::system().monotonic_ns();

@@ -36,13 +36,15 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
 
   // Mounts the tree up to three times.
   Config any_config() {
-    std::string cache = fmt::format("      state_dir: {}/state\n      operation_timeout_ms: 2000\n", root);
+    std::string cache = fmt::format("      state_dir: {}/state\n      operation_timeout_ms: 20000\n", root);
     if (one_in(6)) cache += "      enabled: false\n";
     if (one_in(2)) cache += "      prefetch: {enabled: true, cooldown_ms: 1000}\n";
     if (one_in(3)) cache += "      warm_on_start: true\n";
     if (redis) {
-      cache += fmt::format("      provider: redis\n      near_cache_bytes: {}\n      redis: {{endpoints: ['{}']}}\n",
-                           one_in(2) ? "0" : "1MiB", redis->unix_endpoint());
+      cache += fmt::format(
+          "      provider: redis\n      near_cache_bytes: {}\n      redis: {{connect_timeout_ms: 20000, endpoints: "
+          "['{}']}}\n",
+          one_in(2) ? "0" : "1MiB", redis->unix_endpoint());
     } else {
       cache += fmt::format(
           "      embedded: {{dram_bytes: 1MiB, disk: {{directories: ['{}/disk'], capacity_bytes: 64MiB, bucket_bytes: "

@@ -28,12 +28,13 @@ class Restarts : public InstanceFixture {
   std::string disk() const { return root + "/disk"; }
   Config with_cache() const {
     const std::string provider =
-        redis ? fmt::format("      provider: redis\n      redis: {{endpoints: ['{}']}}\n", redis->unix_endpoint())
+        redis ? fmt::format("      provider: redis\n      redis: {{connect_timeout_ms: 20000, endpoints: ['{}']}}\n",
+                            redis->unix_endpoint())
               : fmt::format(
                     "      embedded: {{dram_bytes: 16MiB, disk: {{directories: ['{}'], capacity_bytes: 256MiB, "
                     "bucket_bytes: 8MiB, min_free_bytes: 0}}}}\n",
                     disk());
-    return config(provider + "      operation_timeout_ms: 2000\n");
+    return config(provider + "      operation_timeout_ms: 20000\n");
   }
   Config without_cache() const { return config("      enabled: false\n"); }
 

@@ -15,7 +15,8 @@ using Fault = FaultProxy::Fault;
 constexpr int64_t kTimeoutMs = 50;
 
 std::unique_ptr<GuardedProvider> guarded(RedisConfig config) {
-  const GuardConfig guard{.operation_timeout_ms = kTimeoutMs, .first_pause_ms = 20, .max_pause_ms = 100};
+  const GuardConfig guard{
+      .operation_timeout_ms = kTimeoutMs, .window_ms = 3'600'000, .first_pause_ms = 20, .max_pause_ms = 100};
   return std::make_unique<GuardedProvider>(std::shared_ptr<CacheProvider>(provider_for(std::move(config))), guard);
 }
 

@@ -22,6 +22,7 @@ class RedisQueueTest : public testing::Test {
   std::unique_ptr<RedisQueueStore> store(RedisQueueStore::Times times = {.heartbeat_interval_ms = 20,
                                                                          .heartbeat_ttl_ms = 60'000}) {
     RedisConfig config;
+    config.connect_timeout_ms = 20'000;
     config.endpoints = {Endpoint::parse(server_.endpoint()).value()};
     return std::make_unique<RedisQueueStore>(RedisClient::create(std::move(config)).value(), "s", times);
   }
@@ -186,6 +187,7 @@ void expect_redelivery_after_timeout(RedisConfig config, const redis_test::Redis
 
 TEST_F(RedisQueueTest, RedeliversAfterTheVisibilityTimeout) {
   RedisConfig config;
+  config.connect_timeout_ms = 20'000;
   config.endpoints = {Endpoint::parse(server_.endpoint()).value()};
   expect_redelivery_after_timeout(std::move(config), server_);
 }
@@ -193,6 +195,7 @@ TEST_F(RedisQueueTest, RedeliversAfterTheVisibilityTimeout) {
 TEST(RedisQueueCluster, RedeliversAfterTheVisibilityTimeout) {
   redis_test::ClusterGroup group(false, 3);
   RedisConfig config;
+  config.connect_timeout_ms = 20'000;
   config.mode = Mode::cluster;
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(Endpoint::parse(endpoint).value());

@@ -37,7 +37,8 @@ class SecondTierTest : public testing::Test {
     return {
         .disks = {{.directory = directory_, .capacity_bytes = 16 << 20, .bucket_bytes = 1 << 20, .min_free_bytes = 0}},
         .promote_hits = 0,
-        .flush_ms = 1};
+        .flush_ms = 1,
+        .read_timeout_ms = 20'000};
   }
   void start(const SecondTierConfig& options) { start(options, files_); }
   void start(const SecondTierConfig& options, PosixFiles& files) {

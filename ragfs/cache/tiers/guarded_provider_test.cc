@@ -68,7 +68,9 @@ class GuardedProviderTest : public ::testing::Test {
   }
   GetResult get() { return guard->get(CacheKey("file:a:b:c"), Deadline::never()); }
   Result<void> put() { return guard->put(CacheKey("file:a:b:c"), {"x", "y"}, {}, Deadline::never()); }
-  static GuardConfig never_probing() { return {.first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000}; }
+  static GuardConfig never_probing() {
+    return {.window_ms = 3'600'000, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000};
+  }
   std::shared_ptr<FlakyProvider> fake = std::make_shared<FlakyProvider>();
   std::unique_ptr<GuardedProvider> guard;
 };

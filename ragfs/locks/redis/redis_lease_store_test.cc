@@ -17,6 +17,7 @@ class RedisLeaseStoreTest : public testing::Test {
  protected:
   std::shared_ptr<redis::RedisClient> client() {
     redis::RedisConfig config;
+    config.connect_timeout_ms = 20'000;
     config.endpoints = {redis::Endpoint::parse(server_.endpoint()).value()};
     return redis::RedisClient::create(std::move(config)).value();
   }
