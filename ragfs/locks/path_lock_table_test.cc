@@ -13,6 +13,9 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/base/thread.h"
+#include "tests/support/eventually.h"
+#include "tests/support/hooks/deterministic_scheduler.h"
 #include "tests/support/seed.h"
 
 namespace ragfs {
@@ -40,18 +43,15 @@ bool can_acquire(PathLockTable& table, std::vector<PathLockRequest> requests) {
 }
 
 void wait_for_waiting(const PathLockTable& table, uint64_t count) {
-  const Deadline deadline = Deadline::in_ms(kLongMs);
-  while (table.counts().waiting != count) {
-    ASSERT_FALSE(deadline.expired()) << "waiting: " << table.counts().waiting << ", expected " << count;
-    std::this_thread::yield();
-  }
+  ASSERT_TRUE(eventually([&] { return table.counts().waiting == count; }))
+      << "waiting: " << table.counts().waiting << ", expected " << count;
 }
 
 // A thread that acquires locks and holds them until release() is called.
 class LockThread {
  public:
   LockThread(PathLockTable& table, std::vector<PathLockRequest> requests, int64_t timeout_ms = kLongMs)
-      : thread_([this, &table, requests = std::move(requests), timeout_ms] {
+      : thread_("test", [this, &table, requests = std::move(requests), timeout_ms] {
           Result<PathLockTable::Held> held = table.acquire(requests, Deadline::in_ms(timeout_ms));
           const MutexLock lock(mutex_);
           if (!held) error_ = held.error().code;
@@ -90,7 +90,7 @@ class LockThread {
   bool done_ RAGFS_GUARDED_BY(mutex_) = false;
   bool release_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   ErrorCode error_ RAGFS_GUARDED_BY(mutex_) = ErrorCode::internal;
-  std::thread thread_;
+  Thread thread_;
 };
 
 struct Conflict {
@@ -210,11 +210,13 @@ TEST(PathLockTable, SharedRequestsEnterTogetherAndDoNotStarveAWriter) {
 }
 
 TEST(PathLockTable, TimeoutUnblocksLaterWaiters) {
+  DeterministicScheduler scheduler(1);  // in virtual time, both requests are queued before the timeout
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {shared("/f")});
   LockThread writer(table, {exact("/f")}, 50);
   wait_for_waiting(table, 1);
   LockThread reader(table, {shared("/f")});
+  wait_for_waiting(table, 2);
   EXPECT_EQ(writer.wait_done(), ErrorCode::timeout);
   EXPECT_TRUE(reader.granted());
   EXPECT_EQ(table.counts().timeouts_total, 1U);
@@ -222,6 +224,7 @@ TEST(PathLockTable, TimeoutUnblocksLaterWaiters) {
 }
 
 TEST(PathLockTable, LaterWaiterStillWaitsForHolderAfterTimeout) {
+  DeterministicScheduler scheduler(1);  // in virtual time, both requests are queued before the timeout
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {exact("/f")});
   LockThread short_wait(table, {exact("/f")}, 50);

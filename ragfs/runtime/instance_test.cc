@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 #include <stdlib.h>
 
+#include <atomic>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -60,14 +61,18 @@ TEST_F(InstanceTest, CloseStopsPrefetchFirstAndMeetsItsDeadline) {
     ASSERT_TRUE(instance().fs().mkdir(ctx_, P(directory), 0755));
   for (const char* file : {"/a/d/one/.abstract.md", "/a/d/two/.abstract.md"}) ASSERT_TRUE(write(file, "abstract"));
   ASSERT_TRUE(cache().flush(Deadline::never()));
-  const auto paused = PausePoints::arm("fill.after_backend_read");
+  const auto paused = PausePoints::arm("hung_prefetch");
+  const auto resumed = std::make_shared<std::atomic<bool>>(false);
+  PausePoints::set_handler("fill.after_backend_read", [resumed] {
+    PausePoints::reach("hung_prefetch");
+    *resumed = true;
+  });
   ASSERT_TRUE(instance().fs().read_dir(ctx_, P("/a/d")));
   ASSERT_TRUE(paused->wait_for_arrival());
   std::vector<std::string> order;
   PausePoints::set_handler("close.prefetch_stopped", [&] { order.emplace_back("prefetch"); });
-  const int64_t start_ns = Clock::system().monotonic_ns();
   (void)instance().close(Deadline::in_ms(400));
-  EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 10'000'000'000);
+  EXPECT_FALSE(resumed->load()) << "close() waited for the prefetch";
   EXPECT_EQ(order, (std::vector<std::string>{"prefetch"}));
   paused->release();
   opened_ = nullptr;

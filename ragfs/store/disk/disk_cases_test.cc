@@ -349,7 +349,7 @@ TEST_F(DiskCases, ReadErrorDuringRecoveryTriggersACheck) {
   EXPECT_EQ(hits(first), 0);
 }
 
-// With a million objects on disk, the first hit comes within a second of startup.
+// The newest objects are served while recovery is still running. With a million objects, that takes less than a second.
 TEST_F(DiskCases, StartWithManyObjectsServesImmediately) {
   const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr;
   const int buckets = full ? 100 : 5;
@@ -363,14 +363,23 @@ TEST_F(DiskCases, StartWithManyObjectsServesImmediately) {
     ASSERT_TRUE(write(records));
   }
   stop();
+  const auto older_buckets = PausePoints::arm("older_buckets");
+  PausePoints::set_handler("disk.recover", [started = std::make_shared<std::atomic<int>>(0)] {
+    if (++*started == 2) PausePoints::reach("older_buckets");
+  });
   const int64_t began_ns = Clock::system().monotonic_ns();
-  const Deadline bound = Deadline::in_ms(1'000);
   tier_ = DiskTier::open(options, {}).value();
   const std::string newest = fmt::format("{}:0", buckets - 1);
-  while (!read(newest) && !bound.expired()) std::this_thread::yield();
+  ASSERT_TRUE(older_buckets->wait_for_arrival());
+  EXPECT_EQ(read(newest), "v");
   const auto ms = [&] { return static_cast<double>(Clock::system().monotonic_ns() - began_ns) / 1e6; };
   const double first_ms = ms();
-  EXPECT_FALSE(bound.expired());
+  if (full) {
+    EXPECT_LT(first_ms, 1'000);
+  }
+  EXPECT_FALSE(tier_->wait_recovered(Deadline::in_ms(0)));
+  older_buckets->release();
+  PausePoints::clear();
   ASSERT_TRUE(tier_->wait_recovered(Deadline::in_ms(20'000)));
   GTEST_LOG_(INFO) << fmt::format("{} objects: first hit after {:.0f} ms, recovered after {:.0f} ms", tier_->objects(),
                                   first_ms, ms());

@@ -1,13 +1,16 @@
 // A fake engine plugin for tests of the host.
 //
 // Gets are slow and return the size of their batch as the value. Erases fail.
+// A get of a key that ends in "suspend" first stops the process with SIGSTOP.
 // destroy() aborts if a get is running, and hangs if any option is given.
 #include <atomic>
 #include <charconv>
 #include <chrono>
+#include <csignal>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
+#include <string_view>
 #include <thread>
 
 #include "ragfs/ragfs_engine_v1.h"
@@ -39,6 +42,7 @@ void abilities(Handle*, ragfs_engine_v1_abilities* out) {
 }
 void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   ++handle->active_calls;
+  if (count > 0 && std::string_view(items[0].key, items[0].key_size).ends_with("suspend")) (void)std::raise(SIGSTOP);
   std::this_thread::sleep_for(kGetLatency);
   const uint64_t value = count;
   for (size_t i = 0; i < count; ++i) {
