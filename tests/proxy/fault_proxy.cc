@@ -79,6 +79,7 @@ void FaultProxy::serve() {
 }
 
 bool FaultProxy::forward(int client, std::string chunk, std::string& held) {
+  while (fault_ == Fault::hold && !stop_) std::this_thread::sleep_for(std::chrono::milliseconds(kTickMs));
   const Fault fault = fault_;
   const bool chosen = ++chunks_ % static_cast<uint64_t>(one_in_.load()) == 0;
   if (fault == Fault::delay) std::this_thread::sleep_for(std::chrono::milliseconds(delay_ms_.load()));

@@ -21,6 +21,7 @@ class FaultProxy {
   enum class Fault : uint8_t {
     none,
     delay,    // delays every chunk by delay_ms
+    hold,     // delays every chunk until another fault is set
     drop,     // drops one in `one_in` chunks
     cut,      // sends half of one in `one_in` chunks, then closes the connection
     reorder,  // swaps one in `one_in` chunks with the next

@@ -2,6 +2,7 @@
 // must open, and a probe must close it when Redis recovers.
 #include <algorithm>
 #include <memory>
+#include <optional>
 
 #include "ragfs/cache/tiers/guarded_provider.h"
 #include "tests/proxy/fault_proxy.h"
@@ -31,18 +32,20 @@ int64_t longest_get_ms(GuardedProvider& provider) {
   return longest_ns / 1'000'000;
 }
 
-void expect_breaker_opens(RedisConfig config) {
+// `stop_server` ends a connection attempt that still hangs.
+void expect_breaker_opens(RedisConfig config, const std::function<void()>& stop_server = [] {}) {
   config.connect_timeout_ms = kLongConnectMs;
   const auto provider = guarded(std::move(config));
   EXPECT_LT(longest_get_ms(*provider), kLateMs);
   EXPECT_NE(provider->state(), BreakerState::closed);
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U) << "an open breaker must reject calls";
+  stop_server();
 }
 
 TEST(RedisBreaker, OpensWhenConnectHangs) {
-  const BlackHole hole;
-  expect_breaker_opens(config_for("redis://127.0.0.1:" + std::to_string(hole.port())));
+  std::optional<BlackHole> hole(std::in_place);
+  expect_breaker_opens(config_for("redis://127.0.0.1:" + std::to_string(hole->port())), [&] { hole.reset(); });
 }
 
 TEST(RedisBreaker, OpensWhenTheServerIsNotRedis) {
@@ -53,8 +56,8 @@ TEST(RedisBreaker, OpensWhenTheServerIsNotRedis) {
 TEST(RedisBreaker, OpensWhenTheHostIsUnknown) { expect_breaker_opens(config_for("redis://no-such-host.invalid:6379")); }
 
 TEST(RedisBreaker, OpensWhenTlsIsUsedOnAPlainPort) {
-  const RedisServer plain;
-  expect_breaker_opens(config_for("rediss://127.0.0.1:" + std::to_string(plain.port())));
+  RedisServer plain;
+  expect_breaker_opens(config_for("rediss://127.0.0.1:" + std::to_string(plain.port())), [&] { plain.kill(); });
 }
 
 TEST(RedisBreaker, OpensWhenPlainTcpIsUsedOnATlsPort) {
@@ -69,7 +72,8 @@ class RedisBreakerProxy : public ::testing::TestWithParam<Fault> {};
 TEST_P(RedisBreakerProxy, OpensAndAProbeClosesIt) {
   const RedisServer server;
   FaultProxy proxy(server.port());
-  const auto provider = guarded(config_for(proxy.endpoint()));
+  const auto provider = guarded(config_for(proxy.endpoint(), kShortConnectMs));
+  ASSERT_TRUE(eventually([&] { return provider->provider().health(soon()).has_value(); }));
   ASSERT_TRUE(put(provider->provider(), 1));
   EXPECT_TRUE(provider->provider().get(key_of(1), soon()));
   proxy.set(GetParam());

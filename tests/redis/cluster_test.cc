@@ -10,7 +10,7 @@ namespace ragfs::redis_test {
 namespace {
 
 RedisConfig config_of(const ClusterGroup& group) {
-  RedisConfig config = config_for(group.endpoints()[0]);
+  RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::cluster;
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));

@@ -77,7 +77,7 @@ TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
 // The replica is paused while deletes are issued, and is then promoted. The old primary returns and is demoted.
 TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
   SentinelGroup group;
-  RedisConfig config = config_for(group.endpoints()[0]);
+  RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::sentinel;
   config.master_name = SentinelGroup::kName;
   config.endpoints.clear();
@@ -97,7 +97,7 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
 
 TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
   ClusterGroup group(false, 3);
-  RedisConfig config = config_for(group.endpoints()[0]);
+  RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::cluster;
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));

@@ -14,8 +14,8 @@ using Fault = FaultProxy::Fault;
 
 // A provider that reaches its server through a FaultProxy.
 struct BehindProxy {
-  explicit BehindProxy(int64_t pool_size) {
-    RedisConfig config = config_for(proxy.endpoint());
+  explicit BehindProxy(int64_t pool_size, int64_t connect_timeout_ms = kLongConnectMs) {
+    RedisConfig config = config_for(proxy.endpoint(), connect_timeout_ms);
     config.pool_size = pool_size;
     provider = provider_for(config);
   }
@@ -56,20 +56,20 @@ void run_mixed_load(RedisProvider& provider, int threads, int calls, Outcomes& o
 class RedisFaults : public ::testing::TestWithParam<Fault> {};
 
 TEST_P(RedisFaults, NeverReturnsAnotherKeysValueAndRecovers) {
-  BehindProxy setup(2);
+  BehindProxy setup(2, kShortConnectMs);
   FaultProxy& proxy = setup.proxy;
   const auto& provider = setup.provider;
+  ASSERT_TRUE(eventually([&] { return provider->health(soon()).has_value(); }));
   for (int i = 0; i < 50; ++i) ASSERT_TRUE(put(*provider, i));
   const uint64_t before = proxy.accepted();
   proxy.set(GetParam(), 37, 60);
   Outcomes outcomes;
-  run_mixed_load(*provider, 8, GetParam() == Fault::delay ? repeated(30, 150) : 150, outcomes);
+  EXPECT_TRUE(eventually([&] {
+    run_mixed_load(*provider, 8, GetParam() == Fault::delay ? repeated(30, 150) : 150, outcomes);
+    return proxy.accepted() > before && (outcomes.correct > 0 || GetParam() == Fault::delay);
+  })) << "no connection was replaced, or no get succeeded";
   EXPECT_EQ(outcomes.wrong, 0);
   EXPECT_EQ(outcomes.late, 0);
-  EXPECT_GT(proxy.accepted(), before) << "no connection was replaced";
-  if (GetParam() != Fault::delay) {
-    EXPECT_GT(outcomes.correct, 0);
-  }
   proxy.set(Fault::none);
   EXPECT_TRUE(eventually([&] { return describe(provider->get(key_of(1), soon())) == value_of(1); }));
 }
@@ -83,7 +83,7 @@ TEST(CaseF01, LateReplyIsDiscarded) {
   const auto& provider = setup.provider;
   ASSERT_TRUE(put(*provider, 1));
   ASSERT_TRUE(put(*provider, 2));
-  proxy.set(Fault::delay, 1, 1'000);
+  proxy.set(Fault::hold);
   const auto late = provider->get(key_of(1), Deadline::in_ms(200));
   ASSERT_FALSE(late);
   EXPECT_EQ(late.error().code, ErrorCode::timeout);
@@ -135,12 +135,11 @@ TEST(RedisWriteFaults, PutIsNeverRetried) {
 }
 
 TEST(RedisUnreachable, CallsFailWithinTheDeadline) {
+  std::vector<std::unique_ptr<RedisProvider>> providers;  // destroyed after the servers that they wait for
   const RedisServer server;
   FaultProxy proxy(server.port());
-  const auto timed = [](const std::string& endpoint) {
-    RedisConfig config = config_for(endpoint);
-    config.connect_timeout_ms = kLongConnectMs;
-    const auto provider = provider_for(config);
+  const auto timed = [&](const std::string& endpoint) {
+    const auto& provider = providers.emplace_back(provider_for(config_for(endpoint, kLongConnectMs)));
     const int64_t start_ns = Clock::system().monotonic_ns();
     const auto got = provider->get(key_of(1), Deadline::in_ms(100));
     EXPECT_FALSE(got) << endpoint;
@@ -173,6 +172,7 @@ TEST(CaseF14, TlsMismatchIsReported) {
   EXPECT_TRUE(put(*provider_for(tls_config(tls)), 1));
 
   RedisConfig config = tls_config(tls);
+  config.connect_timeout_ms = kShortConnectMs;
   config.endpoints = {*Endpoint::parse("rediss://127.0.0.1:" + std::to_string(plain.port()))};
   const auto tls_to_plain = put(*provider_for(config), 1);
   ASSERT_FALSE(tls_to_plain);

@@ -264,16 +264,17 @@ TEST_P(RedisTimedOutWrites, AreNeverRetried) {
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   const uint64_t before = calls_of(server, "set");
-  proxy.set(GetParam(), 1, 1'500);
+  proxy.set(GetParam());
   const auto unknown = put(*provider, 2, Deadline::in_ms(300));
   ASSERT_FALSE(unknown);
   EXPECT_TRUE(outcome_unknown(unknown.error()));
+  EXPECT_TRUE(eventually([&] { return calls_of(server, "set") > before; }));
   proxy.set(Fault::none);
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
   EXPECT_EQ(calls_of(server, "set"), before + 1);
 }
 
-INSTANTIATE_TEST_SUITE_P(All, RedisTimedOutWrites, ::testing::Values(Fault::delay, Fault::silence, Fault::drop));
+INSTANTIATE_TEST_SUITE_P(All, RedisTimedOutWrites, ::testing::Values(Fault::hold, Fault::silence, Fault::drop));
 
 }  // namespace
 }  // namespace ragfs::redis_test

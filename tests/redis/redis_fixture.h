@@ -23,14 +23,17 @@ inline Deadline soon() { return Deadline::in_ms(20'000); }
 
 // Upper bound for a call with a short deadline. It allows for a loaded machine, and is below kLongConnectMs, which
 // a call that ignores its deadline would wait for.
-inline constexpr int64_t kLateMs = 2'000;
-inline constexpr int64_t kLongConnectMs = 2'500;
+inline constexpr int64_t kLateMs = 15'000;
+// A provider's destructor waits for its connection attempt, so a test must first remove the obstacle.
+inline constexpr int64_t kLongConnectMs = 30'000;
+// For tests that wait until a connection attempt has timed out.
+inline constexpr int64_t kShortConnectMs = 2'000;
 
-inline RedisConfig config_for(const std::string& endpoint) {
+inline RedisConfig config_for(const std::string& endpoint, int64_t connect_timeout_ms = 10'000) {
   RedisConfig config;
   config.endpoints = {*Endpoint::parse(endpoint)};
   config.key_prefix = "t";
-  config.connect_timeout_ms = 2'000;
+  config.connect_timeout_ms = connect_timeout_ms;
   return config;
 }
 

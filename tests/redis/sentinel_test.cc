@@ -6,7 +6,7 @@ namespace ragfs::redis_test {
 namespace {
 
 RedisConfig config_of(const SentinelGroup& group) {
-  RedisConfig config = config_for(group.endpoints()[0]);
+  RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::sentinel;
   config.master_name = SentinelGroup::kName;
   config.endpoints.clear();
