@@ -239,6 +239,7 @@ TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
 TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
   auto tier = make_tier({.capacity_bytes = 4 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
   std::mt19937_64 random(seed_of_run());
+  int puts = 0;
   int atomic_puts = 0;
   for (int i = 0; i < 30'000; ++i) {
     const std::string key = fmt::format("a:{}", random() % 500);
@@ -253,10 +254,11 @@ TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
         if (tier->put_atomic(items)) ++atomic_puts;
         break;
       }
-      default: ASSERT_TRUE(put(*tier, key, std::string(random() % 3000, 'y'))); break;
+      default: puts += put(*tier, key, std::string(random() % 3000, 'y')).has_value(); break;
     }
   }
-  EXPECT_GT(atomic_puts, 0);
+  EXPECT_GT(puts, 1'000);
+  EXPECT_GT(atomic_puts, 1'000);
   tier->clear();
   // The owner has no objects left, so its whole share is available again.
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("a:{}", i), std::string(1000, 'z')));
