@@ -147,9 +147,11 @@ TEST(RedisInvalidationLog, IsBoundedAndNeedsFewPermissions) {
 TEST(RedisInvalidationLog, ASilentServerTimesOutWithoutADeadline) {
   RedisServer server;
   server.pause();
-  const auto log = open_redis_log(redis::RedisClient::create(log_config(server)).value(), "", 1, "", Deadline::never(),
+  const std::shared_ptr<redis::RedisClient> client = redis::RedisClient::create(log_config(server)).value();
+  const auto log = open_redis_log(client, "", 1, "", Deadline::never(),
                                   /*timeout_ms=*/50);
   EXPECT_EQ(log.error().code, ErrorCode::timeout);
+  server.resume();  // the client's destructor waits for its connection attempt
 }
 
 TEST(RedisInvalidationLog, ASentinelFailoverLosesTheLogAlthoughTheReplicaHasItsKeys) {

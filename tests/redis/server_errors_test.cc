@@ -40,7 +40,7 @@ TEST(CaseF16, ServerIsUnavailableWhileLoading) {
 
 TEST(CaseF16, AClusterWithoutAnOwnerForASlotIsUnavailable) {
   ClusterGroup group(false, 3);
-  RedisConfig config = config_for(group.endpoints()[0]);
+  RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::cluster;
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   const auto provider = provider_for(config);
