@@ -86,7 +86,7 @@ class MooncakeWithSsd {
     for (const CacheKey& key : markers_) (void)provider_->put(key, {"", "marker"}, {}, Deadline::in_ms(1'000));
     EXPECT_TRUE(
         eventually([&] { return redis_test::run_program({"grep", "-rqs", "marker:", cluster_.dir() / "ssd"}) == 0; }));
-    run_workload_for(1'000);  // the offload interval
+    wait_ms(1'000);  // the offload interval
   }
   void restart_owner() {
     (void)provider_->erase_many(markers_, Deadline::in_ms(5'000));

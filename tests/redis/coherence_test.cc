@@ -127,7 +127,7 @@ TEST_P(RedisCoherence, EverythingIsFlushed) {
 void exhaust_memory(const RedisServer& server, const std::string& policy, const std::function<bool()>& took_effect) {
   server.cli({"CONFIG", "SET", "maxmemory-policy", policy});
   // The limit is below the current usage, so the server is full for every write.
-  server.cli({"CONFIG", "SET", "maxmemory", "1mb"});
+  server.cli({"CONFIG", "SET", "maxmemory", "512kb"});
   EXPECT_TRUE(eventually(took_effect)) << "the server is not full";
   run_workload_for(1'500);
   server.cli({"CONFIG", "SET", "maxmemory", "0"});

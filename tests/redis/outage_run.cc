@@ -15,6 +15,9 @@ namespace {
 
 using stress::Stack;
 
+// The counters of the current OutageRun; nullptr between runs.
+const stress::StressCounts* running_counts = nullptr;
+
 uint64_t hits_of(const Stack& stack) {
   uint64_t sum = 0;
   for (const CacheCounter counter : {CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit}) {
@@ -58,7 +61,13 @@ void expect_recovery(Stack& stack, const std::function<void()>& restart) {
   run_workload_for(300);
 }
 
-void run_workload_for(int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }
+void run_workload_for(int64_t ms) {
+  constexpr uint64_t kMinOperations = 50;
+  ASSERT_NE(running_counts, nullptr) << "no workload is running";
+  const uint64_t target = running_counts->operations + kMinOperations;
+  std::this_thread::sleep_for(std::chrono::milliseconds(ms));
+  EXPECT_TRUE(eventually([&] { return running_counts->operations >= target; })) << "the workload makes no progress";
+}
 
 int repeated(int few, int many) { return std::getenv("RAGFS_TEST_FULL") == nullptr ? few : many; }
 
@@ -76,7 +85,7 @@ void OutageRun::run() const {
   config.seed = seed_of_run();
   config.operations = 0;
   config.threads = 6;
-  config.deadline = Deadline::in_ms(120'000);
+  config.deadline = Deadline::in_ms(500'000);
   config.while_running = [&](Stack& stack) {
     run_workload_for(500);
     const double before = await_hit_rate(stack, 0.05);
@@ -85,7 +94,11 @@ void OutageRun::run() const {
     if (!recovers) return;
     EXPECT_GT(await_hit_rate(stack, before / 2), before / 2) << "the hit rate did not recover";
   };
+  stress::StressCounts counts;
+  config.counts = &counts;
+  running_counts = &counts;
   const auto report = stress::run_stress(setting, config);
+  running_counts = nullptr;
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_TRUE(report->passed()) << report->text();
   fmt::print("  {}\n", report->text());

@@ -13,7 +13,7 @@
 
 namespace ragfs::redis_test {
 
-// Sleeps for `ms` while the workload keeps running.
+// Waits for at least `ms`, and until the workload of the current run has made progress.
 void run_workload_for(int64_t ms);
 
 // Returns a repetition count: `many` under ./test --full, otherwise `few`.
