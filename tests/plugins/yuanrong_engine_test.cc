@@ -163,7 +163,6 @@ TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads) {
     });
     ASSERT_TRUE(eventually([&] { return values > 0; }));
     worker.kill();
-    reading.request_stop();
     worker.start();
   }
   EXPECT_EQ(metric(*provider, "host_exits_total"), 0) << "the host must not crash";
