@@ -369,7 +369,7 @@ TEST_F(DiskCases, StartWithManyObjectsServesImmediately) {
   });
   const int64_t began_ns = Clock::system().monotonic_ns();
   tier_ = DiskTier::open(options, {}).value();
-  const std::string newest = fmt::format("{}:0", buckets - 1);
+  const std::string newest = fmt::format("{}:9999", buckets - 1);
   ASSERT_TRUE(older_buckets->wait_for_arrival());
   EXPECT_EQ(read(newest), "v");
   const auto ms = [&] { return static_cast<double>(Clock::system().monotonic_ns() - began_ns) / 1e6; };
