@@ -42,7 +42,7 @@ class RedisServer:
             raise RuntimeError("redis-server did not respond to PING")
 
     def require_password(self, password: str) -> None:
-        self.cli("CONFIG", "SET", "requirepass", password)
+        self.succeed("CONFIG", "SET", "requirepass", password)
         self.password = password
 
     def kill(self) -> None:
@@ -68,6 +68,11 @@ class RedisServer:
                                 check=False,
                                 env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None)
         return result.stdout.strip()
+
+    def succeed(self, *arguments: str) -> None:
+        """Runs a command whose reply must be OK."""
+        reply = self.cli(*arguments)
+        assert reply == "OK", f"{arguments}: {reply}"
 
     def calls(self, command: str) -> int:
         """Returns how many times the server has executed `command`."""

@@ -93,7 +93,7 @@ def browse(browser, server):
     open_path(browser, server, "/local/later.txt")
     browser.see("[role=alert]", "Not found", "/local/later.txt")
     write_files(server.data, {"later.txt": "now it exists"})
-    server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
+    server.succeed("POST", "/api/v1/cache/invalidate", {"path": "/local"})
     browser.click("[role=alert] button", "Try again")
     browser.see(".source", "now it exists")
 
@@ -154,7 +154,7 @@ def open_unusual_files(browser, server):
                               "deep.md": ">" * 500 + " bottom", "word.txt": "word" * 1000,
                               "links.md": f"[a]: https://example.org/{'x' * 20_000}\n\n" + "[a], " * 2000})
     os.truncate(server.data / "huge.log", 1 << 33)
-    server.json("POST", "/api/v1/cache/invalidate", {"path": "/local"})
+    server.succeed("POST", "/api/v1/cache/invalidate", {"path": "/local"})
     for name, shown in ODD_NAMES.items():
         open_path(browser, server, "/local/odd")
         browser.click("#content a", shown)
@@ -178,8 +178,8 @@ def open_unusual_files(browser, server):
 
 
 def follow_a_link_to_a_queue(browser, server):
-    server.request("POST", "/api/v1/directories?path=/queue/jobs")
-    server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"the only job")
+    server.succeed("POST", "/api/v1/directories?path=/queue/jobs")
+    server.succeed("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"the only job")
     open_path(browser, server, "/queue/jobs/dequeue")
     browser.see(".empty", "control file")
     assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
@@ -190,9 +190,9 @@ def follow_a_link_to_a_queue(browser, server):
 def open_hostile_files(browser, server, listener):
     remote = f"http://127.0.0.1:{listener.getsockname()[1]}"
     script = "localStorage.hacked = 1"
-    server.request("PUT", "/api/v1/files?path=/local/hostile.md", HOSTILE.format(remote=remote).encode())
-    server.request("PUT", "/api/v1/files?path=/local/page.html", f"<!doctype html><script>{script}</script>".encode())
-    server.request("PUT", "/api/v1/files?path=/local/code.js", script.encode())
+    server.succeed("PUT", "/api/v1/files?path=/local/hostile.md", HOSTILE.format(remote=remote).encode())
+    server.succeed("PUT", "/api/v1/files?path=/local/page.html", f"<!doctype html><script>{script}</script>".encode())
+    server.succeed("PUT", "/api/v1/files?path=/local/code.js", script.encode())
     open_path(browser, server, "/local/hostile.md")
     browser.see(".markdown", "<script>window.hacked = 1</script>", "Image: tracker")
     tags = browser.evaluate("[...document.querySelectorAll('.markdown *')].map((each) => each.localName)")
@@ -318,7 +318,7 @@ def see_tiers(browser, disk):
         browser.see(".tier", "Memory", "of 32 MiB")
         browser.see(".tier", "Disk", "of 256 MiB")
         browser.see("#components tr", "Cache disk", "ok")
-        server.json("POST", "/api/v1/disks/drain", {"directory": str(disk)})
+        server.succeed("POST", "/api/v1/disks/drain", {"directory": str(disk)})
         browser.see("#components tr", "Cache disk", "degraded")
         browser.see(".banner", "drained")
 

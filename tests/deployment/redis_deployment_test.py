@@ -118,8 +118,8 @@ def documented_acl(use: str) -> list[str]:
 
 
 def test_the_documented_permissions_suffice_for_queues_and_locks(redis):
-    redis.cli("ACL", "SETUSER", "app", "on", ">pw", "~*", *documented_acl("everything"), *documented_acl("queues"),
-              *documented_acl("path locks"))
+    redis.succeed("ACL", "SETUSER", "app", "on", ">pw", "~*", *documented_acl("everything"), *documented_acl("queues"),
+                  *documented_acl("path locks"))
     check_queue_and_locks(redis.url, username="app", password="pw")
     assert redis.cli("ACL", "LOG") == ""
 
@@ -137,7 +137,7 @@ def test_the_permissions_of_each_use_cover_its_scripts(use, file):
 @pytest.mark.parametrize("setting", ["proto-max-bulk-len", "client-query-buffer-limit"])
 def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, setting, access):
     assert redis.cli("CONFIG", "SET", setting, "2mb") == "OK"
-    redis.cli("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@dangerous")
+    redis.succeed("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@dangerous")
     write_files(tmp_path / "data", {"large": "x" * (3 * MIB), "medium": "y" * (MIB + MIB // 2), "small": "z"})
     monkeypatch.setenv("REDIS_PASSWORD", "pw")
     login = {"username": "app", "password_env": "REDIS_PASSWORD"} if access == "acl" else {}
@@ -154,7 +154,7 @@ def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, se
 
 
 def test_a_value_cannot_evict_the_whole_cache(redis):
-    redis.cli("CONFIG", "SET", "maxmemory", "4mb", "maxmemory-policy", "allkeys-lru")
+    redis.succeed("CONFIG", "SET", "maxmemory", "4mb", "maxmemory-policy", "allkeys-lru")
     with cached_server(redis.url) as http:
         put(http, "small", b"z")
         put(http, "large", b"x" * (5 * MIB))
@@ -162,7 +162,7 @@ def test_a_value_cannot_evict_the_whole_cache(redis):
 
 
 def test_the_limit_is_named(tmp_path, redis):
-    redis.cli("CONFIG", "SET", "proto-max-bulk-len", "1mb")
+    redis.succeed("CONFIG", "SET", "proto-max-bulk-len", "1mb")
     mounts = [{"path": "/", "type": "localfs", "local_dir": tmp_path}]
     report = succeeds("-c", config_file(tmp_path, mounts=mounts, cache=cache_section(redis.url)), "doctor")
     assert "proto-max-bulk-len of 1048576" in report
@@ -173,5 +173,5 @@ def test_the_limit_is_named(tmp_path, redis):
         status, reply = enqueue(MIB + 1)
         assert status == 413 and "proto-max-bulk-len" in reply["error"], reply
         assert enqueue(10)[0] == 200
-        redis.cli("CONFIG", "SET", "proto-max-bulk-len", "512mb")
+        redis.succeed("CONFIG", "SET", "proto-max-bulk-len", "512mb")
         assert wait_until(lambda: enqueue(MIB + 1)[0] == 200, 10), "a raised limit takes effect without a restart"

@@ -9,10 +9,10 @@ from support import overwrite_unnoticed, wait_until
 
 def create_files(server):
     for folder in ("/memfs/d", "/memfs/d/e"):
-        server.request("POST", f"/api/v1/directories?path={folder}")
-    server.request("PUT", "/api/v1/files?path=/memfs/d/a.md", b"one needle\ntwo\nthree needle\n")
-    server.request("PUT", "/api/v1/files?path=/memfs/d/e/b.md", b"needle\n")
-    server.request("PUT", "/api/v1/files?path=/memfs/d/.hidden.md", b"nothing\n")
+        server.succeed("POST", f"/api/v1/directories?path={folder}")
+    server.succeed("PUT", "/api/v1/files?path=/memfs/d/a.md", b"one needle\ntwo\nthree needle\n")
+    server.succeed("PUT", "/api/v1/files?path=/memfs/d/e/b.md", b"needle\n")
+    server.succeed("PUT", "/api/v1/files?path=/memfs/d/.hidden.md", b"nothing\n")
 
 
 # This mount would send an environment variable of the server to a host that the client chooses.
@@ -114,7 +114,7 @@ def test_searches(server):
         if token is None:
             break
     assert sorted(names) == ["d/a.md", "d/e/b.md"], "paging returns every match"
-    server.request("PUT", "/api/v1/files?path=/memfs/empty", b"")
+    server.succeed("PUT", "/api/v1/files?path=/memfs/empty", b"")
     # xxh3: the low 64 bits of XXH3-128, which for empty input is 99aa06d3014798d86001c324468d497f.
     for algorithm, digest in (("xxh3", "6001c324468d497f"), ("md5", "d41d8cd98f00b204e9800998ecf8427e")):
         digested = server.json("POST", "/api/v1/digest", {"path": "/memfs/empty", "algorithm": algorithm})[1]
@@ -123,7 +123,7 @@ def test_searches(server):
 
 def test_cache_routes(server):
     """Statistics count the hits, and an external change becomes visible after an invalidation."""
-    server.request("PUT", "/api/v1/files?path=/local/a", b"old")
+    server.succeed("PUT", "/api/v1/files?path=/local/a", b"old")
     read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2]
     for _ in range(5):
         assert read() == b"old"
@@ -151,7 +151,7 @@ def test_many_paths_in_one_request(server):
         ("/local/d/one/.abstract.md", 9),
         ("/local/d/one/.overview.md", 10),
     ]
-    server.json("POST", "/api/v1/context", {"path": "/local/d/two", "content": "x", "content_name": "other.md"})
+    server.succeed("POST", "/api/v1/context", {"path": "/local/d/two", "content": "x", "content_name": "other.md"})
     paths = ["/local/d/one/.overview.md", "/local/none", "/local/d/one", "/local/d/two/other.md"]
     for _ in range(2):
         files = server.json("POST", "/api/v1/read_many", {"paths": paths})[1]["files"]
@@ -176,7 +176,7 @@ def test_many_paths_in_one_request(server):
     for body in ({}, {"paths": []}, {"paths": "a"}, {"paths": [1]}, {"paths": ["/x"] * 1001}):
         assert server.json("POST", "/api/v1/read_many", body)[0] == 400
     assert server.json("POST", "/api/v1/context", {"path": "/local/e"})[0] // 100 == 4, "the request has no content"
-    server.request("PUT", "/api/v1/files?path=/local/f", b"a file")
+    server.succeed("PUT", "/api/v1/files?path=/local/f", b"a file")
     status = server.json("POST", "/api/v1/context", {"path": "/local/f", "abstract": "x"})[0]
     assert status // 100 == 4, "the path is a file"
 

@@ -13,7 +13,7 @@ CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("P
 
 
 def put(server, path, data=b"old"):
-    return server.request("PUT", f"/api/v1/files?path={path}", data)[0]
+    server.succeed("PUT", f"/api/v1/files?path={path}", data)
 
 
 def open_handle(server, path, query="&flags=2"):
@@ -67,7 +67,7 @@ def test_case_a28_stale_after_rename_and_removal(server):
         for index, (scenario, mutate) in enumerate(MUTATIONS.items()):
             base = f"{root}/{index}"
             for folder in (base, f"{base}/d", f"{base}/d/e"):
-                server.request("POST", f"/api/v1/directories?path={folder}")
+                server.succeed("POST", f"/api/v1/directories?path={folder}")
             put(server, f"{base}/d/e/f")
             put(server, f"{base}/other")
             put(server, f"{base}/d2")
@@ -94,7 +94,7 @@ def test_case_a28_stale_after_unmount_and_mount(server):
     put(server, "/m/f", b"new")
     expect_stale(server, handle, "unmounted, and mounted again")
     expect_content(server, unrelated, b"old", "other mounts are unaffected")
-    server.request("POST", "/api/v1/directories?path=/memfs/d")
+    server.succeed("POST", "/api/v1/directories?path=/memfs/d")
     put(server, "/memfs/d/f")
     covered = open_handle(server, "/memfs/d/f")
     assert server.json("POST", "/api/v1/mount", {"fstype": "memfs", "path": "/memfs/d"})[0] == 200
@@ -103,7 +103,7 @@ def test_case_a28_stale_after_unmount_and_mount(server):
 
 
 def test_failed_mutations_leave_handles_valid(server):
-    server.request("POST", "/api/v1/directories?path=/memfs/d")
+    server.succeed("POST", "/api/v1/directories?path=/memfs/d")
     put(server, "/memfs/d/f")
     put(server, "/memfs/g")
     handle = open_handle(server, "/memfs/d/f")

@@ -54,7 +54,7 @@ def test_reports_unreachable_provider(redis):
     cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
     with Server(cache=cache) as server:
         assert server.url, server.start_error
-        server.request("PUT", "/api/v1/files?path=/local/a", b"x")
+        server.succeed("PUT", "/api/v1/files?path=/local/a", b"x")
         read = lambda: server.request("GET", "/api/v1/files?path=/local/a")
         read()
         assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
@@ -71,11 +71,11 @@ def test_reports_full_redis(redis):
         (server.data / "a").write_bytes(b"x")
         read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2] == b"x"
         assert wait_until(lambda: is_healthy(server)), health(server)
-        redis.cli("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "1")
+        redis.succeed("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "1")
         assert wait_until(lambda: read() and degraded_by(server, "cache provider redis", "is full")), health(server)
         assert server.request("GET", "/ready")[0] == 200
         if FULL:  # the state lasts 30 s
-            redis.cli("CONFIG", "SET", "maxmemory", "0")
+            redis.succeed("CONFIG", "SET", "maxmemory", "0")
             assert wait_until(lambda: read() and is_healthy(server), 120), health(server)
 
 
@@ -98,7 +98,7 @@ def test_reports_failed_cache_disk(tmp_path):
             subprocess.run(["xfs_io", "-x", "-c", "shutdown -f", disk], check=True)
 
             def write_and_read():
-                server.request("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
+                server.succeed("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
                 # This writes the entry to the cache disk.
                 server.json("POST", "/api/v1/cache/warm", {"path": "/local", "load": "subtree"}, OPERATOR)
                 return server.request("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]

@@ -123,8 +123,8 @@ def many_descriptors():
 def p99_alone_and_under_load(seconds):
     """Returns the p99 latency of one client alone, and together with 1,000 idle connections and 50 slow readers."""
     with Server("max_connections: 2000\nworker_threads: 8") as server:
-        server.request("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
-        server.request("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
+        server.succeed("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
+        server.succeed("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
         latencies(server, 1)
         before = latencies(server, seconds)
         memory = server.memory_bytes()
@@ -202,11 +202,11 @@ def test_streams_take_bounded_memory():
 
 
 def test_download_is_truncated_if_the_file_changes(server):
-    server.request("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
+    server.succeed("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
     with server.socket() as sock:
         sock.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
         sock.recv(1000)
-        server.request("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
+        server.succeed("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
         rest = read_all(sock)
     assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes; versions must not be mixed"
 

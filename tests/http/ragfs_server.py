@@ -106,6 +106,11 @@ class Server:
         status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
         return status, json.loads(text)
 
+    def succeed(self, method, target, body=None, headers=None):
+        """Sends a request that must get a 2xx status. A dict `body` is sent as JSON."""
+        status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
+        assert 200 <= status < 300, f"{method} {target}: {status} {text[:500]!r}"
+
     def socket(self):
         sock = socket.create_connection((self.host, self.port), timeout=TIMEOUT_S)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -72,9 +72,9 @@ def with_existing_paths(document):
 
 def create_files(server):
     for folder in ("/memfs/d", "/local/d"):
-        server.request("POST", f"/api/v1/directories?path={folder}")
+        server.succeed("POST", f"/api/v1/directories?path={folder}")
     for file in ("/memfs/a", "/memfs/d/b", "/local/a"):
-        server.request("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
+        server.succeed("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
 
 
 @pytest.mark.full

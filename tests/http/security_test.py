@@ -91,7 +91,7 @@ def test_large_requests_are_rejected():
 
 
 def test_ranges(server):
-    server.request("PUT", "/api/v1/files?path=/local/r", b"0123456789")
+    server.succeed("PUT", "/api/v1/files?path=/local/r", b"0123456789")
     get = lambda text: server.request("GET", "/api/v1/files?path=/local/r", headers={"Range": text})
     for text, status, body in (("bytes=2-4", 206, b"234"), ("bytes=7-", 206, b"789"), ("bytes=-2", 206, b"89"),
                                ("bytes=0-999", 206, b"0123456789")):

@@ -150,7 +150,7 @@ def test_purge_and_disk_commands_need_no_downtime():
 
         tree = ("--root", server.data)
         for account in ("acme", "other"):
-            server.json("POST", "/api/v1/cache/warm", {"path": f"/local/{account}", "load": "subtree"})
+            server.succeed("POST", "/api/v1/cache/warm", {"path": f"/local/{account}", "load": "subtree"})
             assert wait_until(lambda account=account: is_on_disk(account))
         assert "not a path" in ragfs(*tree, "cache", "purge", "--account", "/acme").stderr
         assert reply(*tree, "cache", "purge", "--account", "acme")["erased"] >= 1

@@ -62,7 +62,7 @@ def test_redis_password_and_certificates(redis, tmp_path):
         assert re.search("action=reload_failed.*tls_key_file", server.reload())
         password.write_text("")
         assert re.search("action=reload_failed.*redis.password_file.* is empty", server.reload())
-        redis.cli("CLIENT", "KILL", "TYPE", "normal")
+        assert int(redis.cli("CLIENT", "KILL", "TYPE", "normal")) > 0
         expect_caching("with_damaged_files")
 
 

@@ -224,7 +224,7 @@ def cached_traversal(folder):
 @checks("redis.db redis.default_ttl_seconds redis.command_timeout_ms redis.pool_size")
 def redis_limits(folder):
     with started(folder, redis(db=5, default_ttl_seconds=700, pool_size=5000), cachefs=CACHED) as client:
-        redis_cli("CLIENT", "PAUSE", "200", "WRITE")  # ten times the default timeout
+        assert redis_cli("CLIENT", "PAUSE", "200", "WRITE") == "OK"  # ten times the default timeout
         client.write("/local/f", b"x")
         assert client.read("/local/f") == b"x" and hits(client) == 1
         assert 600 < int(redis_cli("-n", "5", "TTL", redis_cli("-n", "5", "KEYS", "*:file:*").split()[0])) <= 700

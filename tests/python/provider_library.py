@@ -30,7 +30,7 @@ with RedisServer() as redis:
         assert wait_until(lambda: is_hit(f"/local/{name}"))
 
     # The library reconnects by itself and does not report that the old values are back.
-    redis.cli("SAVE")
+    redis.succeed("SAVE")
     client.write("/local/changed", b"new")
     client.rm("/local/deleted")
     redis.kill()

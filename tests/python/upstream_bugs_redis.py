@@ -72,10 +72,10 @@ class RejectCommands:
         self.server, self.commands = server, commands
 
     def __enter__(self):
-        self.server.cli("ACL", "SETUSER", "default", *[f"-{command}" for command in self.commands])
+        self.server.succeed("ACL", "SETUSER", "default", *[f"-{command}" for command in self.commands])
 
     def __exit__(self, *_error):
-        self.server.cli("ACL", "SETUSER", "default", *[f"+{command}" for command in self.commands])
+        self.server.succeed("ACL", "SETUSER", "default", *[f"+{command}" for command in self.commands])
 
 
 def overwritten_during(root: Path, begin, end) -> None:
@@ -130,7 +130,7 @@ def a3_stopped(root: Path) -> None:
 def a4_restarted_from_a_dump(root: Path) -> None:
     """Redis is killed and restarts from a dump that predates the overwrite."""
     def save_and_kill(server):
-        server.cli("SAVE")
+        server.succeed("SAVE")
         server.kill()
     overwritten_during(root, save_and_kill, RedisServer.start)
 
@@ -233,7 +233,7 @@ def changed_during_a_fill(root: Path, change, expected: bytes | None) -> None:
             (root / "d" / "f").write_bytes(b"old")
             (root / "d" / "source").write_bytes(b"new")
             s.client.cache_invalidate("/local")
-            server.cli("CLIENT", "PAUSE", "100", "WRITE")
+            server.succeed("CLIENT", "PAUSE", "100", "WRITE")
             reader = threading.Thread(target=lambda: s.client.read("/local/d/f"))
             reader.start()
             change(s)
@@ -289,9 +289,9 @@ def f8_concurrent_readers(root: Path) -> None:
     with RedisServer() as server:
         s = Fixture(root, server)
         (root / "big").write_bytes(b"x" * (2 << 20))
-        server.cli("CLIENT", "PAUSE", "100", "ALL")
+        server.succeed("CLIENT", "PAUSE", "100", "ALL")
         before = server.calls("get")  # waits for the end of the pause
-        server.cli("CLIENT", "PAUSE", "300", "ALL")
+        server.succeed("CLIENT", "PAUSE", "300", "ALL")
         readers = [threading.Thread(target=lambda: s.client.read("/local/big")) for _ in range(12)]
         for reader in readers:
             reader.start()

@@ -35,8 +35,8 @@ def test_cross_origin_requests_are_rejected(arguments):
     with Server(arguments=arguments, mounts=QUEUE) as server:
         server.host = "127.0.0.1"
         own_origin = f"http://127.0.0.1:{server.port}"
-        server.request("POST", "/api/v1/directories?path=/queue/jobs")
-        server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
+        server.succeed("POST", "/api/v1/directories?path=/queue/jobs")
+        server.succeed("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
         origins = ("null", "", "http://127.0.0.1", "http://127.0.0.1:1", f"{own_origin}0", f"{own_origin}.example.com",
                    f"https://127.0.0.1:{server.port}", f"http://localhost:{server.port}",
                    f"http://127.0.0.2:{server.port}")

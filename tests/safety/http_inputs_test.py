@@ -37,7 +37,7 @@ def test_every_read_returns_the_etag_of_the_write(server):
             path = f"{root}/f{size}"
             status, etag, _ = files(server, "PUT", path, b"a" * size)
             assert status == 200 and re.fullmatch(r'"\w+"', etag or ""), path
-            server.json("POST", "/api/v1/cache/invalidate", {"path": path})
+            server.succeed("POST", "/api/v1/cache/invalidate", {"path": path})
             for query in ("", "", "", "&stream=true", "&offset=1&size=2"):
                 assert files(server, "GET", path, query=query)[:2] == (200, etag), f"{path}{query}"
             assert files(server, "HEAD", path) == (200, etag, b""), path
@@ -149,7 +149,7 @@ def test_append_and_offset(server):
 
 
 def test_control_files_are_read_once_or_not_at_all(server):
-    server.request("POST", "/api/v1/directories?path=/queue/q")
+    server.succeed("POST", "/api/v1/directories?path=/queue/q")
     for job in (b"one", b"two"):
         assert files(server, "PUT", "/queue/q/enqueue", job)[:2] == (200, None)
     files(server, "HEAD", "/queue/q/dequeue")
@@ -171,7 +171,7 @@ def test_handle_parameters(server):
     assert open_handle("/local/unwritable", "flags=17&mode=0444")[0] == 400
     assert server.json("POST", "/api/v1/chmod?path=/memfs/m600", {"mode": 644})[0] == 400, "644 is not 0644"
     content = os.urandom(3 << 20)
-    files(server, "PUT", "/local/f", content)
+    assert files(server, "PUT", "/local/f", content)[0] == 200
     for flags in (8, 32, 64):
         assert open_handle("/local/f", f"flags={flags}")[0] == 400, flags
     handle = f"/api/v1/handles/{open_handle('/local/f', 'flags=10')[1]['handle_id']}"
@@ -184,7 +184,7 @@ def test_handle_parameters(server):
 def test_truncated_results_are_marked(server):
     for name in "abc":
         abstract = "x" * (70_000 if name == "a" else 9)
-        server.json("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": abstract})
+        server.succeed("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": abstract})
     for route in ("tree?node_limit=", "abstracts?node_limit=", "glob?pattern=*&page_size="):
         for limit in (1, 2, 3, 4):
             response = server.json("GET", f"/api/v1/{route}{limit}&path=/local")[1]
@@ -192,7 +192,7 @@ def test_truncated_results_are_marked(server):
     entries = server.json("GET", "/api/v1/abstracts?path=/local")[1]["entries"]
     assert [(len(entry["abstract"]), "abstract_truncated" in entry) for entry in entries] == [
         (65536, True), (9, False), (9, False)]
-    files(server, "PUT", "/local/f", b"needle\n" * 3 + b"hay\n" * 200)
+    assert files(server, "PUT", "/local/f", b"needle\n" * 3 + b"hay\n" * 200)[0] == 200
     grep = {"path": "/local/f", "pattern": "needle"}
     for limit in (0, 2, 3, 4):
         response = server.json("POST", "/api/v1/grep", {**grep, "limit": limit})[1]
@@ -248,7 +248,7 @@ def invalid_requests(document, operation):
 
 
 def test_every_documented_operation_rejects_what_it_does_not_support(server):
-    files(server, "PUT", "/local/f", b"untouched")
+    assert files(server, "PUT", "/local/f", b"untouched")[0] == 200
     handle = server.json("POST", "/api/v1/handles/open?path=/local/f&flags=2")[1]["handle_id"]
     document = server.json("GET", "/openapi.json")[1]
     failures, count = [], 0
@@ -300,5 +300,5 @@ def test_a_handle_notices_a_rename_through_another_path(server, opened, renamed)
     link_to_directory(server)
     handle = server.json("POST", f"/api/v1/handles/open?path=/local/{opened}/f&flags=2")[1]["handle_id"]
     assert server.json("POST", f"/api/v1/rename?path=/local/{renamed}/f", {"newPath": "/local/g"})[0] == 200
-    files(server, "PUT", "/local/d/f", b"new")
+    assert files(server, "PUT", "/local/d/f", b"new")[0] == 200
     assert server.request("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"x")[0] == 410

@@ -163,8 +163,8 @@ def test_an_encrypted_rewrite_preserves_metadata(root):
 def test_readers_never_see_a_partial_rewrite():
     versions = (b"a" * 200_000, b"b" * 50_000, b"c" * 200_000)
     with Server(arguments=["--durability", "none"]) as server, ThreadPoolExecutor(2) as pool:
-        server.request("PUT", "/api/v1/files?path=/local/f", b"cached before it is linked")
-        server.request("GET", "/api/v1/files?path=/local/f")
+        server.succeed("PUT", "/api/v1/files?path=/local/f", b"cached before it is linked")
+        server.succeed("GET", "/api/v1/files?path=/local/f")
         for name in ("one", "two"):
             os.link(server.data / "f", server.data / name)
 
@@ -190,7 +190,7 @@ def test_modes_are_applied_or_rejected():
         def reported_mode(path):
             return server.json("GET", f"/api/v1/stat?path={path}")[1]["mode"]
 
-        server.request("PUT", "/api/v1/files?path=/local/f", b"x")
+        server.succeed("PUT", "/api/v1/files?path=/local/f", b"x")
         for bits in (0o600, 0, 0o777):
             assert (chmod("/local/f", bits), mode(server.data / "f"), reported_mode("/local/f")) == (200, bits, bits)
         assert [chmod("/local/f", bits) for bits in (0o4755, 0o2755)] == [403, 403]
@@ -200,7 +200,7 @@ def test_modes_are_applied_or_rejected():
             assert (mode(server.data / str(bits)), reported_mode(f"/local/{bits}")) == (bits, bits)
         (server.data / "escape").symlink_to(server.config)
         assert chmod("/local/escape", 0o777) == 403
-        server.request("PUT", "/api/v1/files?path=/kv/f", b"x")
+        server.succeed("PUT", "/api/v1/files?path=/kv/f", b"x")
         assert chmod("/kv/f", 0o600) == 501
         for mount in ("kv", "queue"):
             assert server.request("POST", f"/api/v1/directories?path=/{mount}/d&mode=700")[0] == 501

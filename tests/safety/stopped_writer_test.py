@@ -116,12 +116,12 @@ def test_health_shows_storage_that_rejects_writes(redis):
     mounts = "      - {path: /s, type: queuefs, queue: {in_redis: true}}\n"
     with Server(mounts=mounts, cache=f'{{redis: {{endpoints: ["{redis.url}"]}}}}') as server:
         assert server.request("POST", "/api/v1/directories?path=/s/q")[0] == 201
-        redis.cli("CONFIG", "SET", "maxmemory", "1")
+        redis.succeed("CONFIG", "SET", "maxmemory", "1")
         for _ in range(3):
             assert server.request("PUT", "/api/v1/files?path=/local/missing/f", b"x")[0] == 404
             assert server.request("PUT", f"{FILES}/q/enqueue", b"x")[0] >= 500
         assert_reports_failing_writes(server)
         assert "/local" not in problems(server), "the mistakes of a client do not count"
-        redis.cli("CONFIG", "SET", "maxmemory", "0")
+        redis.succeed("CONFIG", "SET", "maxmemory", "0")
         assert server.request("PUT", f"{FILES}/q/enqueue", b"x")[0] == 200
         assert wait_until(lambda: not problems(server), 20)

@@ -268,7 +268,7 @@ def test_a_token_cannot_take_the_handles_of_others():
         assert [status for status, _ in handles] == [200] * 3
         assert open_handle("tenant", flags=65)[0] == 507
         assert (server.data / "acme/f").read_bytes() == b"mine", "a rejected open does not truncate"
-        server.request("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
+        server.succeed("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
         assert open_handle("tenant")[0] == 200
 
 
