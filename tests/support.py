@@ -5,6 +5,7 @@ import fcntl
 import mmap
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -44,6 +45,12 @@ def run(command: list, *, timeout: float | None = 300, stdin: str = "", env: dic
                 os.killpg(process.pid, signal.SIGKILL)
     assert process.returncode == 0, f"{command} exited with {process.returncode}\n{output[-20000:]}\n{errors[-20000:]}"
     return output
+
+
+def assert_no_sanitizer_report(log: str) -> None:
+    """Checks the standard error of a server. A sanitizer's exit code looks like that of an ordinary failure."""
+    report = re.search(r"(ERROR|WARNING): \w+Sanitizer|: runtime error: ", log)
+    assert not report, log[report.start():][:20000]
 
 
 def stress_seed(default: int) -> int:

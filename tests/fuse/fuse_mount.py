@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from support import BUILD
+from support import BUILD, assert_no_sanitizer_report
 
 TIMEOUT_S = 120
 
@@ -44,6 +44,7 @@ class Mount:
         code = self.stop()
         detach(self.path)
         print(self.log())
+        assert_no_sanitizer_report(self.log())
         assert code >= 0 or not was_running, f"signal {-code} ended the mount during its shutdown"
 
     def __truediv__(self, name) -> Path:

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from support import BUILD
+from support import BUILD, assert_no_sanitizer_report
 
 TIMEOUT_S = 20
 HOST = b"Host: localhost\r\n"
@@ -65,7 +65,8 @@ class Server:
     def __exit__(self, *_):
         self.stop()
         self.errors.close()
-        self.folder.cleanup()
+        with self.folder:
+            assert_no_sanitizer_report(self.stderr())
 
     def stderr(self):
         return (self.home / "stderr").read_text(errors="replace")
