@@ -3,6 +3,7 @@
 import concurrent.futures
 import hashlib
 import http.client
+import itertools
 import json
 import os
 import random
@@ -84,6 +85,8 @@ def test_malformed_requests():
             for bad in pool.map(send_batch, range(20)):
                 assert bad == []
         assert server.alive(), f"the server crashed: {server.stderr()[-2000:]}"
+        for kind in ("2xx", "4xx"):
+            assert server.metric(f'ragfs_http_responses_total{{class="{kind}"}}') > count / 200, kind
         assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "no connection is left"
         assert server.metric("ragfs_http_buffered_bytes") == 0, "no body is left"
         grown = server.memory_bytes() - before
@@ -102,11 +105,12 @@ def percentile(values, share):
 def latencies(server, seconds):
     """Returns the request latencies, in seconds, of one client on a keep-alive connection."""
     samples, connection, end = [], server.connection(), time.monotonic() + seconds
-    while time.monotonic() < end:
+    while time.monotonic() < end or len(samples) < 100:
         start = time.perf_counter()
         connection.request("GET", "/api/v1/files?path=/local/small")
-        connection.getresponse().read()
+        body = connection.getresponse().read()
         samples.append(time.perf_counter() - start)
+        assert body == b"x" * 4096
     connection.close()
     return samples
 
@@ -133,6 +137,7 @@ def p99_alone_and_under_load(seconds):
         for sock in slow:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             sock.sendall(b"GET /api/v1/files?path=/local/large&stream=true HTTP/1.1\r\n" + HOST + b"\r\n")
+        assert {sock.recv(12) for sock in slow} == {b"HTTP/1.1 200"}
         stop = threading.Event()
 
         def read_slowly():
@@ -205,48 +210,48 @@ def test_download_is_truncated_if_the_file_changes(server):
     server.succeed("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
     with server.socket() as sock:
         sock.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
-        sock.recv(1000)
+        assert sock.recv(1000).startswith(b"HTTP/1.1 200")
         server.succeed("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
         rest = read_all(sock)
     assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes; versions must not be mixed"
 
 
-@pytest.mark.serial  # a draining server accepts requests for only 500 ms
+def write_until_refused(server, worker, outcomes):
+    """Writes new files until the port is closed. Adds the name and the body of each to one of the `outcomes`."""
+    grace_s = 0.5  # a draining server closes a connection that has been idle for this long
+    connection, previous_start = server.connection(), time.monotonic()
+    for number in itertools.count():
+        name, start = f"w{worker}-{number}", time.monotonic()
+        body = f"{name} ".encode() * random.Random(number).randrange(1, 3000)
+        try:
+            connection.request("PUT", f"/api/v1/files?path=/local/{name}", body=body)
+            response = connection.getresponse()
+            response.read()
+            assert response.status in (200, 503)
+            outcomes["accepted" if response.status == 200 else "rejected"][name] = body
+        except ConnectionRefusedError:
+            outcomes["rejected"][name] = body
+            return
+        except (http.client.HTTPException, OSError):
+            may_have_been_idle = time.monotonic() - previous_start >= grace_s
+            outcomes["rejected" if may_have_been_idle else "unknown"][name] = body
+            connection.close()
+        previous_start = start
+
+
+@pytest.mark.serial  # connections are reset if the server is preempted between its last accept() and close()
 def test_sigterm_under_load():
     """Accepted writes are on disk, rejected writes are not, and no file is partially written."""
     for _ in range(5 if FULL else 2):
-        with Server() as server:
-            accepted, rejected, unknown, stop = {}, {}, {}, threading.Event()
-
-            def write(worker):
-                connection, number = server.connection(), 0
-                while not stop.is_set():
-                    name = f"w{worker}-{number}"
-                    body = f"{name} ".encode() * random.Random(number).randrange(1, 3000)
-                    number += 1
-                    try:
-                        connection.request("PUT", f"/api/v1/files?path=/local/{name}", body=body)
-                        response = connection.getresponse()
-                        response.read()
-                        (accepted if response.status == 200 else rejected)[name] = body
-                        if response.status != 200:
-                            assert response.status == 503
-                    except ConnectionRefusedError:
-                        rejected[name] = body
-                        return
-                    except (http.client.HTTPException, OSError):
-                        unknown[name] = body
-                        connection.close()
-
-            writers = [threading.Thread(target=write, args=(number,)) for number in range(16)]
+        with concurrent.futures.ThreadPoolExecutor(16) as pool, Server() as server:
+            accepted, rejected, unknown = {}, {}, {}
+            outcomes = {"accepted": accepted, "rejected": rejected, "unknown": unknown}
+            writers = [pool.submit(write_until_refused, server, number, outcomes) for number in range(16)]
+            assert wait_until(lambda: len(accepted) > 500 or any(writer.done() for writer in writers), 120)
+            assert server.stop(signal.SIGTERM) == 0, f"unclean exit: {server.stderr()}"
             for writer in writers:
-                writer.start()
-            wait_until(lambda: len(accepted) > 500)
-            code = server.stop(signal.SIGTERM)
-            stop.set()
-            for writer in writers:
-                writer.join()
-            assert code == 0, f"unclean exit: {server.stderr()}"
+                writer.result()
+            assert len(accepted) > 500
             for name, body in accepted.items():
                 file = server.data / name
                 assert file.exists() and file.read_bytes() == body, f"{name} was accepted"
@@ -255,7 +260,6 @@ def test_sigterm_under_load():
             for name, body in unknown.items():
                 content = (server.data / name).read_bytes() if (server.data / name).exists() else body
                 assert content == body, f"{name} is partially written"
-            assert len(rejected) >= 16, f"{len(accepted)} accepted, {len(rejected)} rejected, {len(unknown)} unknown"
             assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor rejected"
 
 
