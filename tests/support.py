@@ -70,6 +70,16 @@ def wait_until(condition, seconds: float = 60) -> bool:
     return bool(condition())
 
 
+def rounds_until(condition, at_least: int = 0, seconds: float = 120):
+    """Yields the round numbers of a workload: `at_least` many, and then more until the condition holds."""
+    yield from range(at_least)
+    number, deadline = at_least, time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, f"the workload has not reached its goal in {number} rounds"
+        yield number
+        number += 1
+
+
 def wait_for_file_events(pid: int | str = "self") -> None:
     """Waits until a RAGFS process without running calls has handled the inotify events of all earlier changes.
 

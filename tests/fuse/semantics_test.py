@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support import run, wait_until
+from support import rounds_until, run, wait_until
 
 pytestmark = pytest.mark.full
 
@@ -143,15 +143,18 @@ def test_readers_get_whole_files_during_renames(a, b):
         (a / "temp").write_bytes(bytes([number]) * 100 * number)
         (a / "temp").rename(a / "f")
 
-    def read(path) -> None:
+    def read(reader: int) -> None:
         while not writer.done():
-            data = path.read_bytes()
+            data = ((a, b, b)[reader] / "f").read_bytes()
             assert data == data[:1] * 100 * data[0]
+            versions[reader].add(data[0])
 
     replace(1)
+    versions = [set(), set(), set()]
+    rounds = rounds_until(lambda: min(map(len, versions)) >= 3, at_least=28)
     with ThreadPoolExecutor(1) as pool:
-        writer = pool.submit(lambda: [replace(number) for number in range(2, 30)])
-        in_parallel(read, [a / "f", b / "f", b / "f"])
+        writer = pool.submit(lambda: [replace(2 + number % 28) for number in rounds])
+        in_parallel(read, range(3))
         writer.result()
 
 

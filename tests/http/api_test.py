@@ -196,6 +196,7 @@ def test_full_queue_rejects_requests():
         for _, headers, text in rejected:
             assert headers["Retry-After"] == "1"
             assert json.loads(text)["kind"] == "would_block"
+        assert 503 in [write.result()[0] for write in writes]
         for number, write in enumerate(writes):
             assert (server.data / f"w{number}").exists() == (write.result()[0] == 200), (
                 f"w{number}: {write.result()[0]}"

@@ -5,6 +5,7 @@ import threading
 import time
 
 from ragfs_server import Server
+from support import rounds_until, wait_until
 
 # Every call on a handle except close, as (method, URL after the handle ID, body).
 CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("POST", "/seek?offset=0", None),
@@ -122,7 +123,7 @@ def test_write_never_reaches_a_swapped_file():
     with Server() as server:
         put(server, "/memfs/mine", b"m")
         put(server, "/memfs/other", b"o")
-        stop, unexpected = threading.Event(), []
+        stop, statuses = threading.Event(), []
 
         def write():
             while not stop.is_set():
@@ -132,23 +133,24 @@ def test_write_never_reaches_a_swapped_file():
                 # Skip handles that refer to the other file or are already stale.
                 mine = server.request("GET", f"/api/v1/handles/{handle}/read?offset=0")[2] == b"m"
                 for _ in range(5 if mine else 0):
-                    status, response = server.json("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"m")
-                    if status not in (200, 410):
-                        unexpected.append((status, response))
+                    statuses.append(server.request("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"m")[0])
                 server.request("DELETE", f"/api/v1/handles/{handle}")
 
         with concurrent.futures.ThreadPoolExecutor(2) as pool:
             writers = [pool.submit(write) for _ in range(2)]
             try:
-                for _ in range(60):
+                for _ in rounds_until(lambda: {200, 410} <= set(statuses), at_least=60):
                     # Between the second and the third step the other file is at the handles' path.
                     for old, new in (("mine", "away"), ("other", "mine"), ("mine", "other"), ("away", "mine")):
                         assert rename(server, f"/memfs/{old}", f"/memfs/{new}") == 200
+                    # Without this pause, a rename nearly always comes between the opening and the first write.
+                    attempts = len(statuses)
+                    assert wait_until(lambda: len(statuses) > attempts)
             finally:
                 stop.set()
         for writer in writers:
             writer.result()
-        assert unexpected == [], "every write succeeds or reports a stale handle"
+        assert set(statuses) == {200, 410}, "every write succeeds or reports a stale handle"
         assert server.request("GET", "/api/v1/files?path=/memfs/other")[2] == b"o"
         assert server.request("GET", "/api/v1/files?path=/memfs/mine")[2] == b"m"
 

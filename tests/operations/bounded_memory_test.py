@@ -15,7 +15,7 @@ import pytest
 
 from ragfs_server import HOST, Server
 from roots import CONFLICT, make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
-from support import BUILD, wait_until
+from support import BUILD, rounds_until, wait_until
 
 MIB = 1 << 20
 BLOCK = random.Random(1).randbytes(MIB + 1)  # parts of the file then differ from each other
@@ -189,13 +189,16 @@ def test_copies_of_a_changing_file_mix_no_versions(tmp_path):
     writer.start()
     try:
         for command in (["import", tmp_path / "a", "/b"], ["cp", "/a/f", "/b/f"]):
-            (tmp_path / "b/f").write_bytes(b"old")
-            result = ragfs(*options, *command, code=None)
-            copy = (tmp_path / "b/f").read_bytes()
-            if result.returncode == 0:  # the writer was not scheduled
-                assert len(copy) == 20 * MIB and copy[-8:] <= copy[:8]
-            else:
-                assert "changed while" in result.stderr and copy[:8] == b"old", result.stderr
+            errors = []
+            for _ in rounds_until(lambda: errors):
+                (tmp_path / "b/f").write_bytes(b"old")
+                result = ragfs(*options, *command, code=None)
+                copy = (tmp_path / "b/f").read_bytes()
+                if result.returncode == 0:  # the writer was not scheduled
+                    assert len(copy) == 20 * MIB and copy[-8:] <= copy[:8]
+                else:
+                    errors.append(result.stderr)
+            assert "changed while" in errors[0] and copy[:8] == b"old", errors
     finally:
         stop.set()
         writer.join()

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import oracle
+from support import wait_until
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
@@ -26,6 +27,12 @@ def new_client(root: str, **sections):
 
 def keep_busy(client) -> None:
     """Starts daemon threads that call the module until the process exits."""
+    working = set()
+
+    def fail(failure) -> None:
+        threading.__excepthook__(failure)
+        os._exit(1)
+
     def work(number: int) -> None:
         while True:
             for path, data in TREE.items():
@@ -33,9 +40,12 @@ def keep_busy(client) -> None:
                 client.write(f"/local/{number}/{path}", data)
                 client.ls("/local")
                 client.tree_directory(f"/local/{number}")
+                working.add(number)
+
+    threading.excepthook = fail
     for number in range(THREADS):
         threading.Thread(target=work, args=(number,), daemon=True).start()
-    time.sleep(0.2)
+    assert wait_until(lambda: len(working) == THREADS)
 
 
 def exit_in_flight(root: str) -> None:
@@ -81,7 +91,7 @@ def fork_in_flight(root: str) -> None:
             own.write("/local/f", b"of the child")
             assert own.read("/local/f") == b"of the child"
             os._exit(0)
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while (status := os.waitpid(child, os.WNOHANG)) == (0, 0):
             if time.monotonic() > deadline:
                 os.kill(child, 9)
@@ -139,8 +149,7 @@ def releases_gil(root: str) -> None:
             failures.append(error)
     waiter = threading.Thread(target=write)
     waiter.start()
-    while client.pathlock_observe()["waiting_locks"] == 0:
-        time.sleep(0.001)
+    assert wait_until(lambda: client.pathlock_observe()["waiting_locks"] > 0)
     client.pathlock_release({}, lease)
     waiter.join()
     assert not failures, failures

@@ -10,6 +10,7 @@ import threading
 import time
 
 import oracle
+from support import wait_until
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
@@ -28,8 +29,8 @@ def new_client():
 clients = [new_client(), new_client()]
 clients[0].mount("queuefs", "/queue", {"backend": "memory"})
 clients[0].mkdir("/queue/q")
-deadline = time.monotonic() + SECONDS
-calls, failures = [0] * (THREADS + 1), []
+calls, failures = [0] * (THREADS + 1), []  # only successful calls count
+checked_contents, stop = set(), threading.Event()
 
 
 def content(number: int) -> bytes:
@@ -38,6 +39,7 @@ def content(number: int) -> bytes:
 
 def check(data: bytes) -> None:
     assert not data or data == content(int(data[:6])), data[:100]
+    checked_contents.add(data[:6])
 
 
 def random_call(rng: random.Random) -> None:
@@ -76,20 +78,20 @@ def mount_and_unmount(client, number: int) -> None:
 
 def work(number: int) -> None:
     rng = random.Random(number)
-    while time.monotonic() < deadline and not failures:
+    while not stop.is_set() and not failures:
         try:
             random_call(rng)
+            calls[number] += 1
         except EXPECTED_ERRORS:
             pass
         except BaseException as error:  # reported at the end
             failures.append(repr(error))
-        calls[number] += 1
 
 
 async def lock_and_write(number: int) -> None:
     rng, client = random.Random(-number), clients[number % 2]
     loop = asyncio.get_running_loop()
-    while time.monotonic() < deadline:
+    while not stop.is_set():
         path = f"/local/d{rng.randrange(4)}/locked{rng.randrange(4)}"
         pending = client.pathlock_acquire_batch_async({}, [{"path": path, "kind": "exact"}], 0.2)
         try:
@@ -100,11 +102,11 @@ async def lock_and_write(number: int) -> None:
             lease_ctx = {"lease_ref": lease["lease_ref"]}
             await loop.run_in_executor(None, lambda: client.write(path, content(number), ctx=lease_ctx))
             check(await loop.run_in_executor(None, client.read, path))
+            calls[THREADS] += 1
         except EXPECTED_ERRORS:
             pass
         finally:
             client.pathlock_release({}, lease)
-        calls[THREADS] += 1
 
 
 async def tasks() -> None:
@@ -122,10 +124,13 @@ threads = [threading.Thread(target=work, args=(number,)) for number in range(THR
 for thread in threads:
     thread.start()
 time.sleep(SECONDS * 0.9)
+has_worked = wait_until(lambda: failures or (min(calls) > 0 and len(checked_contents) >= 50), 300)
 clients[1].close()  # calls on this client continue without its cache
+time.sleep(SECONDS * 0.1)
+stop.set()
 for thread in threads:
     thread.join()
 assert not failures, failures[:3]
-assert min(calls) > 0, f"{calls.count(0)} threads made no call"
+assert has_worked, f"{calls.count(0)} threads had no success; {len(checked_contents)} contents were read"
 print(f"{sum(calls)} calls, {calls[-1]} of the event loop", file=sys.stderr)
 print("done", flush=True)

@@ -137,7 +137,7 @@ def own_files(mount: list, cached: bool, sections: dict) -> None:
 def busy_threads(mount: list, cached: bool, sections: dict) -> None:
     """fork() happens while other threads hold mutexes, connections and transactions."""
     client = filled_client(mount, **sections)
-    stop, errors = threading.Event(), []
+    stop, errors, working = threading.Event(), [], set()
 
     def use(name: str) -> None:
         assert client.read_many(list(FILES)) == list(FILES.values())
@@ -152,6 +152,7 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
             while not stop.is_set():
                 client.write(f"/m/{name}", name.encode() * 100_000)
                 use(name)
+                working.add(name)
         except Exception as error:
             errors.append(error)
 
@@ -164,6 +165,7 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
     threads = [threading.Thread(target=loop, args=(f"t{number}",), daemon=True) for number in range(3)]
     for thread in threads:
         thread.start()
+    assert wait_until(lambda: len(working) == len(threads)), errors
     for number in range(20):
         join(fork(child, f"c{number}"))
     stop.set()
@@ -263,6 +265,7 @@ def queue_consumers(mount: list, sections: dict) -> None:
         client.unmount("/m")
 
     children = [fork(consume_and_unmount, finalize=True) for _ in range(3)]
+    assert wait_until(lambda: os.listdir(received)), "no child received a message"
     consume()
     join(*children)
     client.unmount("/m")  # only now, because the children would recover the message that it holds

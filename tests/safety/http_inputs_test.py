@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 import pytest
 
 from ragfs_server import HOST, Server
+from support import rounds_until
 
 MOUNTS = ("      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
           "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n")
@@ -285,14 +286,18 @@ def link_to_directory(server):
 
 def test_a_conditional_write_loses_no_append_through_a_symlink(server):
     link_to_directory(server)
+    statuses = []
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        appends = pool.submit(lambda: [files(server, "PUT", "/local/link/f", b"a", "&append=true")[0]
-                                       for _ in range(60)])
-        while not appends.done():
-            _, etag, content = files(server, "GET", "/local/d/f")
-            assert files(server, "PUT", "/local/d/f", content + b"b", If_Match=etag)[0] in (200, 412)
-    assert appends.result() == [200] * 60
-    assert (server.data / "d/f").read_bytes().count(b"a") == 60
+        for _ in rounds_until(lambda: {200, 412} <= set(statuses), at_least=3):
+            before = (server.data / "d/f").read_bytes().count(b"a")
+            appends = pool.submit(lambda: [files(server, "PUT", "/local/link/f", b"a", "&append=true")[0]
+                                           for _ in range(20)])
+            while not appends.done():
+                _, etag, content = files(server, "GET", "/local/d/f")
+                statuses.append(files(server, "PUT", "/local/d/f", content + b"b", If_Match=etag)[0])
+            assert appends.result() == [200] * 20
+            assert (server.data / "d/f").read_bytes().count(b"a") == before + 20
+    assert set(statuses) == {200, 412}
 
 
 @pytest.mark.parametrize("opened, renamed", [("link", "d"), ("d", "link")])

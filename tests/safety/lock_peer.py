@@ -13,8 +13,10 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import oracle
+from support import wait_until
 from workers import OURS, worker_env
 
 TIMEOUT_S = 120.0
@@ -140,18 +142,19 @@ class Scripts:
 
     def fork_children(self, lease: dict, count: int) -> None:
         """Forks while other threads take locks. No child may be able to use the parent's lease."""
-        done = threading.Event()
+        done, working = threading.Event(), set()
 
         def churn(path):
             while not done.is_set():
                 own = self.acquire(path, "exact", TIMEOUT_S)
                 assert self.client.pathlock_refresh({}, own) == "refreshed"
                 self.client.pathlock_release({}, own)
+                working.add(path)
 
-        threads = [threading.Thread(target=churn, args=(f"/local/a/busy{i}",)) for i in range(2)]
-        for thread in threads:
-            thread.start()
+        pool = ThreadPoolExecutor(2)
+        churning = [pool.submit(churn, f"/local/a/busy{i}") for i in range(2)]
         try:
+            assert wait_until(lambda: len(working) == 2)
             for number in range(count):
                 if (child := os.fork()) == 0:
                     signal.alarm(int(TIMEOUT_S))
@@ -164,8 +167,9 @@ class Scripts:
                 assert os.waitpid(child, 0)[1] == 0
         finally:
             done.set()
-            for thread in threads:
-                thread.join()
+            pool.shutdown()
+            for future in churning:
+                future.result()
 
     def check_child(self, lease: dict, path: str) -> None:
         for call in (lambda: self.client.pathlock_release({}, lease), lambda: self.client.pathlock_refresh({}, lease),

@@ -8,6 +8,7 @@ import threading
 import pytest
 
 from ragfs_server import Server
+from support import rounds_until
 
 # name: (attributes, the scopes that they grant)
 TOKENS = {
@@ -194,6 +195,7 @@ def test_no_route_leaves_the_root(cache):
 
 def test_handles_do_not_follow_a_link_that_appears_later(server):
     routes = {key: operation for key, operation in operations(server).items() if "{id}" in key[1]}
+    assert routes
     opened = server.json("POST", "/api/v1/handles/open?path=/local/acme/other/f&flags=2", headers=bearer("tenant"))
     (server.data / "acme/other").rename(server.data / "acme/gone")
     (server.data / "acme/other").symlink_to("../other")
@@ -208,7 +210,7 @@ def test_handles_do_not_follow_a_link_that_appears_later(server):
 
 
 def test_swapping_a_link_during_requests_does_not_escape_the_root(server):
-    acme, stop = server.data / "acme", threading.Event()
+    acme, stop, statuses = server.data / "acme", threading.Event(), set()
     (acme / "link").symlink_to("../other")
 
     def swap():
@@ -221,9 +223,10 @@ def test_swapping_a_link_during_requests_does_not_escape_the_root(server):
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         swapping = pool.submit(swap)
         try:
-            for _ in range(150):
+            for _ in rounds_until(lambda: {200, 403} <= statuses, at_least=150):
                 assert read(server, "/local/acme/racing/classified-name") in (403, 404)
-                server.request("PUT", "/api/v1/files?path=/local/acme/racing/f", b"changed", bearer("tenant"))
+                reply = server.request("PUT", "/api/v1/files?path=/local/acme/racing/f", b"changed", bearer("tenant"))
+                statuses.add(reply[0])
         finally:
             stop.set()
         swapping.result()
