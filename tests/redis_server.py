@@ -4,9 +4,9 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 from support import reserved_port, wait_until
@@ -55,12 +55,13 @@ class RedisServer:
     def resume(self) -> None:
         self.process.send_signal(signal.SIGCONT)
 
-    def sleep(self, seconds: float) -> subprocess.Popen:
-        """Blocks the server for `seconds`. Returns the redis-cli process that waits for the reply."""
-        client = subprocess.Popen(["redis-cli", "-p", str(self.port), "DEBUG", "SLEEP", str(seconds)],
-                                  stdout=subprocess.PIPE, text=True)
-        time.sleep(0.1)
-        return client
+    def sleep(self, seconds: float) -> socket.socket:
+        """Blocks the server for `seconds`, ahead of later commands. Returns the connection that gets the reply."""
+        connection = socket.create_connection(("127.0.0.1", self.port))
+        connection.sendall(b"PING\r\n")
+        assert connection.recv(100) == b"+PONG\r\n"  # the server has accepted the connection
+        connection.sendall(f"DEBUG SLEEP {seconds}\r\n".encode())
+        return connection
 
     def cli(self, *arguments: str) -> str:
         """Runs a command with redis-cli and returns its stripped output."""

@@ -54,6 +54,7 @@ def test_pjdfstest(root, mount, tmp_path):
                             timeout=1800, check=False).stdout
     print(output)
     assert "Summary:" in output and mounted.process.poll() is None
+    assert re.search(r"^\S+ +ok$", output, re.MULTILINE), "no case passed"
     failed = set(re.findall(r"^(\S+) +FAILED$", output, re.MULTILINE))
     unexplained = set(failed)
     for reason, pattern in {**EXPECTED_FAILURES, **(EXPECTED_S3_FAILURES if is_s3 else {})}.items():

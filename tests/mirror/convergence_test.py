@@ -112,7 +112,7 @@ def test_hung_backup_blocks_no_mount_write_or_other_backup(pair, start, seed):
     process = start(primary, hung, working)
     process("mutate", seed, MUTATIONS)
     assert_converges(primary, working)
-    assert not hung.stored()
+    assert wait_until(hung.link.requests.total) and not hung.stored()
     process.stop()
 
 
@@ -123,6 +123,7 @@ def test_restart_transfers_no_unchanged_file(pair, link, start):
     for number in range(files):
         process("store", f"/local/acme/{number}/f", b"%02d" % number)
     process.wait_until_copied()
+    assert process.metric("copied_files_total") >= files
     process.stop()
     link.requests.clear()
     process = start(*pair)

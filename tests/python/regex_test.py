@@ -206,7 +206,7 @@ def test_upstream_knows_no_more_characters(upstream_module):
     lines = [chr(code) for code in (*range(0x80, 0xD800), *range(0xE000, 0x20000), *range(0x2B700, 0x32400))]
     patterns = [r"\w", r"\d", r"\s", r"\p{Han}"]
     for pattern, ours, theirs in zip(patterns, search(lines, patterns), search(lines, patterns, upstream_module)):
-        assert not set(theirs) - set(ours), pattern
+        assert isinstance(theirs, list) and theirs and not set(theirs) - set(ours), pattern
 
 
 @pytest.mark.integration

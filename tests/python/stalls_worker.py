@@ -155,8 +155,9 @@ def time_out_only_in_silence(server: dict) -> None:
     proxy.delay_s = 0
     if is_sql:  # the server is silent while it removes a large tree
         proxy.stall_at(b"DELETE FROM files WHERE path >")
-        threads.submit(lambda: (proxy.stalled.wait(), time.sleep(1.5), proxy.resume(), proxy.release()))
+        pause = threads.submit(lambda: (proxy.stalled.wait(30), time.sleep(1.5), proxy.resume(), proxy.release()))
         client.rm("/m/d", True)
+        assert pause.result()[0], "the removal did not stall"
 
     for call in (client.read, client.touch, client.rm):
         proxy.stall()
@@ -209,7 +210,7 @@ def fork_and_wait() -> None:
     child = os.fork()
     if child == 0:
         os._exit(0)
-    os.waitpid(child, 0)
+    assert os.waitpid(child, 0)[1] == 0
 
 
 def interrupt_busy_sqlite(kind: str) -> None:
@@ -228,8 +229,9 @@ def interrupt_busy_sqlite(kind: str) -> None:
             raise AssertionError(impatient.mkdir("/m/other"))
         assert 0.3 <= time.monotonic() - start < 3
         # fork() holds the GIL while it waits for SQLite, and the main thread takes the GIL to run signal handlers.
-        threads.submit(lambda: (time.sleep(0.3), fork_and_wait(), time.sleep(0.3), holder.kill()))
+        forking = threads.submit(lambda: (time.sleep(0.3), fork_and_wait(), time.sleep(0.3), holder.kill()))
         client.write("/m/q/enqueue", b"x")
+        forking.result()
 
 
 def redis_client(port: int):

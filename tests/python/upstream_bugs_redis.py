@@ -7,13 +7,14 @@ import os
 import re
 import subprocess
 import sys
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import oracle
 import races
 from redis_server import RedisServer
+from support import wait_until
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
@@ -75,6 +76,7 @@ class RejectCommands:
         self.server.succeed("ACL", "SETUSER", "default", *[f"-{command}" for command in self.commands])
 
     def __exit__(self, *_error):
+        assert wait_until(lambda: "NOPERM" in self.server.cli("INFO", "errorstats")), "no command was rejected"
         self.server.succeed("ACL", "SETUSER", "default", *[f"+{command}" for command in self.commands])
 
 
@@ -83,6 +85,7 @@ def overwritten_during(root: Path, begin, end) -> None:
         s = Fixture(root, server, timeout_ms=100)
         s.client.write("/local/d/f", b"v1")
         s.expect_content(b"v1")
+        s.wait_until_cached()
         begin(server)
         s.client.write("/local/d/f", b"v2")
         s.expect_content(b"v2")
@@ -118,7 +121,8 @@ def a2_asleep(root: Path) -> None:
     commands = []
 
     def wake(_server) -> None:
-        assert commands[0].communicate()[0].strip() == "OK", "the server did not sleep"
+        with commands[0] as connection:
+            assert connection.recv(100) == b"+OK\r\n", "the server did not sleep"
     overwritten_during(root, lambda server: commands.append(server.sleep(0.7)), wake)
 
 
@@ -180,18 +184,13 @@ def b4_short_timeout(root: Path) -> None:
         paths = [f"/local/d/f{number}" for number in range(200)]
         for path in paths:
             s.client.write(path, path.encode())
-        mismatches = []
 
-        def read() -> None:
-            for _ in range(5):
-                mismatches.extend(path for path in paths if s.client.read(path) != path.encode())
+        def read(_) -> None:
+            for path in paths * 5:
+                assert s.client.read(path) == path.encode(), path
 
-        readers = [threading.Thread(target=read) for _ in range(16)]
-        for reader in readers:
-            reader.start()
-        for reader in readers:
-            reader.join()
-        assert not mismatches, mismatches[:3]
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(read, range(16)))
         for path in paths:
             s.wait_until_cached(path)
 
@@ -234,10 +233,11 @@ def changed_during_a_fill(root: Path, change, expected: bytes | None) -> None:
             (root / "d" / "source").write_bytes(b"new")
             s.client.cache_invalidate("/local")
             server.succeed("CLIENT", "PAUSE", "100", "WRITE")
-            reader = threading.Thread(target=lambda: s.client.read("/local/d/f"))
-            reader.start()
-            change(s)
-            reader.join()
+            with ThreadPoolExecutor(1) as pool:
+                reader = pool.submit(s.client.read, "/local/d/f")
+                change(s)
+            is_missing = isinstance(reader.exception(), oracle.pyagfs().AGFSNotFoundError)
+            assert (None if is_missing else reader.result()) in (b"old", expected)
             s.expect_content(expected)
             (root / "d").mkdir(exist_ok=True)
 
@@ -292,13 +292,10 @@ def f8_concurrent_readers(root: Path) -> None:
         server.succeed("CLIENT", "PAUSE", "100", "ALL")
         before = server.calls("get")  # waits for the end of the pause
         server.succeed("CLIENT", "PAUSE", "300", "ALL")
-        readers = [threading.Thread(target=lambda: s.client.read("/local/big")) for _ in range(12)]
-        for reader in readers:
-            reader.start()
-        for reader in readers:
-            reader.join()
+        with ThreadPoolExecutor(12) as pool:
+            assert set(pool.map(s.client.read, ["/local/big"] * 12)) == {b"x" * (2 << 20)}
         gets = server.calls("get") - before
-        assert gets <= 12, f"{gets} GETs for 12 readers"
+        assert 0 < gets <= 12, f"{gets} GETs for 12 readers"
 
 
 def s1_one_client(root: Path) -> None:

@@ -77,7 +77,7 @@ def test_rm_of_a_root_needs_force(tmp_path):
         for root in roots:
             for result in (ragfs(*tree, "rm", "-r", root), ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
                 assert result.returncode == 2 and "--force" in result.stderr, (root, result.stderr)
-        ragfs(*tree, "rm", "-r", "/a", "/file/..")
+        assert ragfs(*tree, "rm", "-r", "/a", "/file/..").returncode > 0
         assert (data / "file").read_text() == "kept"
         assert ragfs(*tree, "rm", "-r", "--force", roots[-1]).returncode == 0
         assert list(data.iterdir()) == []

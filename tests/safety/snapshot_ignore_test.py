@@ -84,5 +84,7 @@ def test_generated_rules_exclude_the_same_files_as_upstream():
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
               ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
-    for text, ours, expected in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, upstream.directory())):
+    results = run_cases(cases)
+    assert sum("error" not in result["commits"][1] for result in results) > len(texts) / 4
+    for text, ours, expected in zip(texts + INVALID_RULES, results, run_cases(cases, upstream.directory())):
         assert ours == expected, text
