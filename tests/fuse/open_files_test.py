@@ -6,6 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import wait_until
+
 pytestmark = pytest.mark.full
 
 
@@ -62,4 +64,4 @@ def test_rmdir_does_not_discard_a_file_that_was_moved_elsewhere(a, b):
         file.write(b"new")
         (b / "d/f").rename(b / "f")
         (a / "d").rmdir()
-    assert "action=upload_failed path=/d/f " in a.log()
+    assert wait_until(lambda: "action=upload_failed path=/d/f " in a.log())

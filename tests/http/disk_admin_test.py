@@ -83,7 +83,7 @@ def test_drain_and_attach(tmp_path):
         assert server.disk("list").stdout.splitlines()[1].split()[:2] == [str(tmp_path), "serving"]
         assert server.descriptors_on_disk()
 
-        waiting = server.disk("drain", tmp_path, "--grace", "600", "--timeout", "0.5")
+        waiting = server.disk("drain", tmp_path, "--grace", "600", "--timeout", "3")
         assert waiting.returncode == TIMEOUT and "cannot be unmounted yet" in waiting.stderr
         assert wait_until(lambda: server.gauges() == ["disk_draining"])
         assert server.disk("attach", tmp_path).returncode == TIMEOUT

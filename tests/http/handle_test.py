@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import threading
-import time
 
 from ragfs_server import Server
 from support import rounds_until, wait_until
@@ -158,15 +157,17 @@ def test_write_never_reaches_a_swapped_file():
 def test_leases_expire():
     with Server("max_handles: 3") as server:
         put(server, "/memfs/f")
-        short, kept = open_handle(server, "/memfs/f", "&lease=4"), open_handle(server, "/memfs/f", "&lease=4")
+        kept, short = open_handle(server, "/memfs/f", "&lease=4"), open_handle(server, "/memfs/f", "&lease=4")
         long = open_handle(server, "/memfs/f", "&lease=600")
         assert server.json("POST", "/api/v1/handles/open?path=/memfs/f")[0] == 507, "max_handles is reached"
         renewed = server.json("POST", f"/api/v1/handles/{long}/renew?lease=700")[1]
         assert renewed["lease"] == 700
-        end = time.monotonic() + 4.6
-        while time.monotonic() < end:
-            expect_content(server, kept, b"old", "a call renews it")
-            time.sleep(0.2)
+
+        def short_has_expired():
+            expect_content(server, kept, b"old", "a call renews the older handle")
+            return short not in list_handles(server)
+
+        assert wait_until(short_has_expired, 30)  # less than the default lease
         status, response = server.json("GET", f"/api/v1/handles/{short}/read")
         assert status == 404, "the unused handle has expired"
         assert "lease has expired" in response["error"], response

@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -122,23 +123,25 @@ def test_reports_busy_workers():
         assert wait_until(lambda: is_healthy(server)), f"healthy after the searches: {health(server)}"
 
 
-@pytest.mark.serial  # a draining server accepts requests for only 500 ms
 def test_not_ready_after_sigterm(server):
     assert server.json("GET", "/ready") == (200, {"ready": True})
-    with server.socket() as upload:
+    with server.socket() as probe, server.socket() as upload:
+        probe.sendall(b"GET /ready HTTP/1.1\r\n" + HOST)
         upload.sendall(b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na")
         assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") == 1), "the upload has begun"
+        start = time.monotonic()
         server.process.send_signal(signal.SIGTERM)
-        seen = []
 
-        def poll_ready():
+        def is_draining():
             try:
-                seen.append(server.request("GET", "/ready")[0])
-            except OSError:
-                seen.append(0)
-            return 503 in seen
+                return server.request("GET", "/ready")[0] == 503
+            except ConnectionError:
+                assert time.monotonic() - start >= 0.5, "a draining server accepts connections for 500 ms"
+                return True
 
-        assert wait_until(poll_ready, 5), f"503 after SIGTERM: {seen}"
+        assert wait_until(is_draining)
+        probe.sendall(b"\r\n")
+        assert probe.recv(1000).startswith(b"HTTP/1.1 503")
         upload.sendall(b"b")
         assert upload.recv(1000).startswith(b"HTTP/1.1 200"), "the request in progress completes"
     assert server.process.wait(20) == 0

@@ -58,8 +58,7 @@ def mutated(random_source):
 def test_malformed_requests():
     """Each request gets a response or a closed connection. The server neither crashes nor leaks."""
     count = 10_000 if FULL else 4_000
-    limits = "header_timeout_ms: 2000\nstall_timeout_ms: 2000\nidle_timeout_ms: 2000"
-    with Server(limits) as server:
+    with Server() as server:
         seed = 20260101
 
         def send_batch(batch):

@@ -118,7 +118,7 @@ class Server:
         return sock
 
     def raw(self, data):
-        """Sends `data` and returns all bytes received until the server closes the connection or a read times out."""
+        """Sends `data` and returns all bytes received until the server closes the connection."""
         with self.socket() as sock:
             try:
                 sock.sendall(data)
@@ -143,11 +143,12 @@ class Server:
 
 
 def read_all(sock):
+    """Reads until the server closes the connection. Raises TimeoutError if it stays open."""
     out = b""
     while True:
         try:
             part = sock.recv(65536)
-        except (TimeoutError, ConnectionResetError):
+        except ConnectionResetError:
             return out
         if not part:
             return out

@@ -210,17 +210,16 @@ def test_addresses_and_tls():
 
 
 def test_slow_and_silent_clients():
-    limits = "header_timeout_ms: 300\nidle_timeout_ms: 600\nstall_timeout_ms: 400"
-    with Server(limits) as server:
-        with server.socket() as idle, server.socket() as half, server.socket() as body:
-            half.sendall(b"GET /api/v1/stat?pa")
-            body.sendall(b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\nHost: localhost\r\n"
-                         b"Content-Length: 10\r\n\r\nabc")
-            start = time.monotonic()
-            for name, sock in (("half a header", half), ("half a body", body), ("idle", idle)):
-                assert read_all(sock) == b"", f"{name}: closed without a response"
-            assert time.monotonic() - start < 5
-        assert not (server.data / "x").exists(), "half a body is not written"
+    """Only the timeout under test can close the connection, because the others are an hour."""
+    sent = {"idle_timeout_ms": b"", "header_timeout_ms": b"GET /api/v1/stat?pa",
+            "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 9\r\n\r\nabc"}
+    for short, data in sent.items():
+        limits = "\n".join(f"{name}: {300 if name == short else 3_600_000}" for name in sent)
+        with Server(limits) as server, server.socket() as sock:
+            sock.settimeout(9)  # below the shortest default, which would hide an ignored setting
+            sock.sendall(data)
+            assert read_all(sock) == b"", f"{short}: closed without a response"
+            assert not (server.data / "x").exists(), "half a body is not written"
 
 
 def test_connection_limit():

@@ -96,6 +96,8 @@ def test_no_request_fails_while_certificates_and_tokens_change(tmp_path):
                 verified = server.connection(ssl.create_default_context(cafile=certificate))
                 statuses.append(call(verified, ALICE)[0])
                 assert wait_until(lambda: text_of(tmp_path / "access")), "the file was reopened"
+                goal = len(statuses) + 2
+                assert wait_until(lambda: len(statuses) >= goal), "the clients are running"
                 (tmp_path / "access").rename(tmp_path / f"access.{number}")
         finally:
             done.set()

@@ -7,7 +7,6 @@ import random
 import resource
 import select
 import subprocess
-import time
 
 import pytest
 
@@ -18,6 +17,7 @@ from workers import run_python
 ALICE, MALLORY = "alice-token-0123456789", "mallory-token-01234567"
 HOSTILE_PATTERN = "a" + "[ab]{1000}" * 8 + "[cd]"
 MIB = 1 << 20
+NO_TIMEOUTS = "\n".join(f"{name}_timeout_ms: 3600000" for name in ("header", "idle", "stall", "request"))
 
 
 def start(tokens, settings=""):
@@ -130,7 +130,7 @@ ATTACKS = {
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
-    with start(tokens, "max_connections: 16") as server:
+    with start(tokens, f"max_connections: 16\n{NO_TIMEOUTS}") as server:
         with open(server.data / "large", "wb") as large:
             large.truncate(256 * MIB)
         for _ in range(40):
@@ -138,13 +138,13 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
             if attack in ("idle after a request", "unread response"):
                 with contextlib.suppress(ConnectionError):
                     sock.recv(1)
-        assert wait_until(lambda: server.request("GET", "/ready")[0] == 200, 5)
+        assert wait_until(lambda: server.request("GET", "/ready")[0] == 200)
         assert_served(server)
         assert server.stop() == 0
 
 
 def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
-    with start(True, "max_connections: 16") as server:
+    with start(True, f"max_connections: 16\n{NO_TIMEOUTS}") as server:
         request = request_head("GET", "/api/v1/version", token=ALICE)
         alice = connect(server, request)
         assert alice.recv(1000).startswith(b"HTTP/1.1 200")
@@ -155,7 +155,7 @@ def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
 
 
 def test_idle_connections_do_not_use_up_file_descriptors(connect):
-    with Server() as template:
+    with Server(NO_TIMEOUTS) as template:
         template.stop()
         limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
         with subprocess.Popen([BUILD / "ragfs", "-c", template.config, "--json", "serve"], stdout=subprocess.PIPE,
@@ -164,9 +164,7 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
                 template.port = int(json.loads(process.stdout.readline())["url"].rsplit(":", 1)[1])
                 for _ in range(300):
                     connect(template)
-                start_time = time.monotonic()
                 assert template.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
-                assert time.monotonic() - start_time < 8, "before header_timeout_ms closes the idle connections"
             finally:
                 process.kill()
 
@@ -199,11 +197,9 @@ def test_scans_obey_the_deadline():
             sparse.truncate(1 << 40)
         assert server.json("POST", "/api/v1/digest", {"path": "/local/sparse"})[0] == 504
         assert server.json("POST", "/api/v1/grep", search)[0] == 504
-        start_time = time.monotonic()
         with server.socket() as sock:
             sock.sendall(grep_request({**search, "stream": True}))
             assert b"summary" not in read_all(sock)
-        assert time.monotonic() - start_time < 15
 
 
 def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):

@@ -94,7 +94,8 @@ def test_authorization_header_is_parsed_strictly():
 
 def test_password_file_must_hold_one_line(redis):
     redis.require_password("s3cret #;")
-    cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"], password_file: password}}}}'
+    cache = (f'{{provider: redis, operation_timeout_ms: 20000, redis: {{endpoints: ["{redis.url}"], '
+             'connect_timeout_ms: 20000, password_file: password}}')
     for content, reason in ((b"s3cret #;\n", ""), (b"\xef\xbb\xbfs3cret #;\r\n", ""), (b"\n", "is empty"),
                             (b"# production\ns3cret #;\n", "one line"), (b"s3cret #;\0x", "one line")):
         with Server(cache=cache, before=lambda home: (home / "password").write_bytes(content)) as server:

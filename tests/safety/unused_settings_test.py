@@ -111,7 +111,8 @@ def test_rfc_example_is_valid(tmp_path):
 
 
 def test_redis_keys_override_the_timeout_and_ttl_of_the_cache(tmp_path, redis):
-    overrides = f"{REDIS}{{endpoints: ['{redis.url}'], command_timeout_ms: 20000, default_ttl_seconds: 500}}"
+    overrides = (f"{REDIS}{{endpoints: ['{redis.url}'], connect_timeout_ms: 20000, command_timeout_ms: 20000, "
+                 "default_ttl_seconds: 500}")
     file = config(tmp_path, f"failure_mode: strict, operation_timeout_ms: 1, default_ttl_seconds: 9000, {overrides}")
     redis.succeed("CLIENT", "PAUSE", "300", "WRITE")
     result = ragfs("-c", file, "write", "/f", stdin="x")
