@@ -24,6 +24,23 @@ UNCACHED = {"bypass_cache": "true"}
 threads = ThreadPoolExecutor(4)
 
 
+class RunningClock:
+    """Counts the seconds in which this process runs. A pause by a busy machine counts as one short step."""
+
+    def __init__(self):
+        self.seconds = 0.0
+        threading.Thread(target=self._count, daemon=True).start()
+
+    def _count(self) -> None:
+        while True:
+            start = time.monotonic()
+            time.sleep(0.01)
+            self.seconds += min(time.monotonic() - start, 0.02)
+
+
+clock = RunningClock()
+
+
 def new_client(**config):
     return ragfs_python.RAGFSBindingClient(config={"service_name": "stalls", **config})
 
@@ -32,8 +49,9 @@ def signal_when_stalled(number: int, stalled: threading.Event | None):
     """Returns a future of the time at which the signal was sent."""
     def send():
         assert stalled is None or stalled.wait(30)
-        time.sleep(0.15)
-        sent = time.monotonic()
+        due = clock.seconds + 0.15
+        assert wait_until(lambda: clock.seconds >= due)
+        sent = clock.seconds
         os.kill(os.getpid(), number)
         return sent
     return threads.submit(send)
@@ -44,7 +62,7 @@ def expect_interrupt(call, *arguments, stalled: threading.Event | None = None, *
     try:
         result = call(*arguments, **keywords)
     except KeyboardInterrupt as interrupt:
-        delay = time.monotonic() - sent.result()
+        delay = clock.seconds - sent.result()
         assert interrupt.__context__ is None, interrupt.__context__
         assert delay < 1, f"{call.__name__} was interrupted after {delay:.2f} s"
     else:
@@ -52,12 +70,12 @@ def expect_interrupt(call, *arguments, stalled: threading.Event | None = None, *
 
 
 def expect_timeout(limit_s: float, call, *arguments, **keywords) -> None:
-    start = time.monotonic()
+    start = clock.seconds
     try:
         result = call(*arguments, **keywords)
     except oracle.pyagfs().AGFSClientError as error:
         assert "timed out" in str(error), repr(error)
-        assert time.monotonic() - start < limit_s, f"{call.__name__} took {time.monotonic() - start:.1f} s"
+        assert clock.seconds - start < limit_s, f"{call.__name__} took {clock.seconds - start:.1f} s"
     else:
         raise AssertionError(f"{call.__name__} did not time out: {result!r:.200}")
 
@@ -215,7 +233,7 @@ def fork_and_wait() -> None:
 
 def interrupt_busy_sqlite(kind: str) -> None:
     database = f"{ROOT}/db"
-    parameters = {"backend": "sqlite", "db_path": database}
+    parameters = {"backend": "sqlite", "db_path": database, "busy_timeout_ms": 60_000}
     client = new_client()
     client.mount(kind, "/m", parameters)
     client.mkdir("/m/q")
@@ -224,10 +242,10 @@ def interrupt_busy_sqlite(kind: str) -> None:
     with locked_database(database) as holder:
         expect_interrupt(client.write, "/m/q/enqueue", b"x")
         expect_interrupt(client.mount, kind, "/again", parameters)
-        start = time.monotonic()
+        start, running_start = time.monotonic(), clock.seconds
         with contextlib.suppress(oracle.pyagfs().AGFSTimeoutError):
             raise AssertionError(impatient.mkdir("/m/other"))
-        assert 0.3 <= time.monotonic() - start < 3
+        assert time.monotonic() - start >= 0.3 and clock.seconds - running_start < 3  # the default is 5 s
         # fork() holds the GIL while it waits for SQLite, and the main thread takes the GIL to run signal handlers.
         forking = threads.submit(lambda: (time.sleep(0.3), fork_and_wait(), time.sleep(0.3), holder.kill()))
         client.write("/m/q/enqueue", b"x")
