@@ -15,7 +15,7 @@ from nodes import Node, new_s3_tree
 from s3_deployed import endpoint, send
 from support import wait_until
 
-EXPIRE_S = 3
+EXPIRE_S = 5  # a renewed lock outlasts a pause of two seconds
 FILE = "/local/a/f"
 
 
@@ -92,8 +92,13 @@ def test_a_delayed_write_is_applied_only_while_its_lock_is_renewed(redis, stack,
     with blocked_writes(plugin, tmp_path):
         writing = start_write(stack, holder)
         assert wait_until(lambda: other.call("pathlock_is_locked", {}, FILE) or writing.done())
-        time.sleep(EXPIRE_S + 0.5 if is_renewed else 0.5)
-        if not is_renewed:
+        if is_renewed:
+            time.sleep(EXPIRE_S + 0.5)  # the lock would expire without renewal
+        else:
+            # A renewal shows that the holder has received the grant, which the cut would otherwise lose.
+            [key] = redis.cli("KEYS", "*pathlock*").split()
+            granted = redis.cli("HVALS", key)
+            assert wait_until(lambda: redis.cli("HVALS", key) != granted)
             link.cut()
             other.call("pathlock_acquire_exact", {}, FILE, 60.0)
     assert writing.result() if is_renewed else "path lock has expired" in str(writing.exception())

@@ -137,8 +137,10 @@ class Scripts:
             assert isinstance(waiter.exception(), self.conflict)
         asyncio.run(both())
 
-    def hold_gil(self, seconds: int) -> None:
-        ctypes.PyDLL(None).sleep(seconds)
+    def hold_gil(self, fifo: str) -> None:
+        """Holds the GIL for as long as the test keeps `fifo` open."""
+        with open(fifo, "rb") as pipe:
+            assert ctypes.PyDLL(None).read(pipe.fileno(), ctypes.create_string_buffer(1), 1) == 0
 
     def fork_children(self, lease: dict, count: int) -> None:
         """Forks while other threads take locks. No child may be able to use the parent's lease."""

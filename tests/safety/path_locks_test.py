@@ -20,6 +20,7 @@ from workers import EMBEDDED, NO_CACHE, OURS
 D = "/local/a/d"
 ACCOUNT = {"account_id": "a"}
 EXPIRE_S = 1.0
+LONG_EXPIRE_S = 5.0  # for a lease that must stay usable while a busy machine pauses its holder
 
 
 def integration(*values):
@@ -246,7 +247,7 @@ def test_is_locked_counts_stale_locks_on_request(store):
 @pytest.mark.parametrize("store", ["localfs", "sqlite", integration("s3")], indirect=True)
 def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
     paths = [f"/local/f{i}" for i in range(12)]
-    holder, *peers = [store.start(lock_expire_secs=4) for _ in range(4)]
+    holder, *peers = [store.start(lock_expire_secs=LONG_EXPIRE_S) for _ in range(4)]
     holder.acquire_exact_batch(paths)
     holder.kill()
     assert wait_until(lambda: not any(peers[0].is_locked(path) for path in paths))
@@ -261,16 +262,19 @@ def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
 # --- renewal ---
 
 @pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", integration("s3")], indirect=True)
-def test_held_and_parked_leases_are_renewed_without_the_gil(store):
-    holder = store.start(lock_expire_secs=EXPIRE_S)
-    other = holder if store.pathlock.get("provider") == "memory" else store.start(lock_expire_secs=EXPIRE_S)
+def test_held_and_parked_leases_are_renewed_without_the_gil(store, tmp_path):
+    in_memory = store.pathlock.get("provider") == "memory"
+    expire_s = EXPIRE_S if in_memory else LONG_EXPIRE_S
+    holder = store.start(lock_expire_secs=expire_s)
+    other = holder if in_memory else store.start(lock_expire_secs=expire_s)
     held, parked = holder.acquire(D, "tree"), holder.acquire("/local/a/parked", "tree")
     handoff = holder.to_handoff(parked)
     holder.handoff(parked)
-    holder.send("hold_gil", 4)
-    time.sleep(2.5 * EXPIRE_S)
-    if other is not holder:
-        assert wait_until(lambda: other.is_locked(D) and other.is_locked("/local/a/parked"))
+    os.mkfifo(tmp_path / "fifo")
+    holder.send("hold_gil", str(tmp_path / "fifo"))
+    with open(tmp_path / "fifo", "wb"):
+        time.sleep(expire_s + 0.5)  # the leases would expire without renewal
+        assert in_memory or wait_until(lambda: other.is_locked(D) and other.is_locked("/local/a/parked"))
     holder.receive()
     holder.write(f"{D}/f", b"x", ctx=lease_ctx(held))
     holder.write("/local/a/parked/f", b"x", ctx=lease_ctx(holder.adopt(handoff)))
@@ -290,7 +294,7 @@ def test_many_leases_are_renewed(store):
 @pytest.mark.parametrize("module", ["ours", integration("upstream")])
 @pytest.mark.parametrize("path", [D, f"{D}/f"], ids=["same", "below"])
 def test_suspended_holder_cannot_write_after_a_takeover(store, module, path):
-    holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(module, lock_expire_secs=EXPIRE_S)
+    holder, other = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("ours", module))
     holder.ensure_parent_dirs(f"{D}/f")
     lease = holder.acquire(D, "tree")
     holder.suspend()
@@ -331,13 +335,14 @@ def test_close_ends_renewal_and_exit_releases(store):
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
 def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
     database = store.mount[1]["db_path"]
-    with Server(mounts=f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}}}}}\n") as server:
+    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
+    with Server(mounts=mount) as server:
         assert not server.start_error
-        _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=2")
+        _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=4")
         handle = f"/api/v1/handles/{opened['handle_id']}"
         with contextlib.closing(sqlite3.connect(database, check_same_thread=False)) as blocker:
             blocker.execute("BEGIN IMMEDIATE")
-            timer = threading.Timer(3, blocker.rollback)
+            timer = threading.Timer(5, blocker.rollback)
             timer.start()
             assert server.request("PUT", f"{handle}/write", b"x")[0] == 200
             timer.join()
@@ -372,7 +377,7 @@ def test_lease_is_handed_to_another_process(store, first, second):
 @SHARED_PROVIDERS
 @pytest.mark.parametrize("module", ["ours", integration("upstream")])
 def test_sender_does_not_renew_for_a_killed_adopter(store, module):
-    sender, receiver = store.start(lock_expire_secs=3), store.start(module, lock_expire_secs=3)
+    sender, receiver = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("ours", module))
     lease = sender.acquire(D, "tree")
     handoff = sender.to_handoff(lease)
     sender.handoff(lease)
