@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from support import CLANG_BUILD, FULL, ROOT, build_with_clang, run
+from support import CLANG_BUILD, FULL, ROOT, build_with_clang, run, stress_seed
 
 HERE = Path(__file__).resolve().parent
 SECONDS = 200 if FULL else 20
@@ -17,5 +17,6 @@ def test_no_crash(name):
     corpus = ROOT / "build" / "fuzz-corpus" / name
     corpus.mkdir(parents=True, exist_ok=True)
     run([CLANG_BUILD / "fuzz" / f"{name}_fuzz", f"-max_total_time={SECONDS}", "-timeout=10", "-rss_limit_mb=1024",
-         "-malloc_limit_mb=256", f"-artifact_prefix={corpus}-", corpus, *HERE.glob(f"corpus/{name}")],
+         "-malloc_limit_mb=256", f"-seed={stress_seed(1)}", f"-artifact_prefix={corpus}-", corpus,
+         *HERE.glob(f"corpus/{name}")],
         env={"ASAN_SYMBOLIZER_PATH": "/usr/lib/llvm-19/bin/llvm-symbolizer"}, timeout=SECONDS * 3 + 60)

@@ -16,7 +16,7 @@ import time
 import pytest
 
 from ragfs_server import HOST, Server, read_all, slow_search
-from support import FULL, wait_until
+from support import FULL, stress_seed, wait_until
 
 SEEDS = [
     b"GET /api/v1/files?path=/local/a HTTP/1.1\r\n" + HOST + b"\r\n",
@@ -59,7 +59,7 @@ def test_malformed_requests():
     """Each request gets a response or a closed connection. The server neither crashes nor leaks."""
     count = 10_000 if FULL else 4_000
     with Server() as server:
-        seed = 20260101
+        seed = stress_seed(20260101)
 
         def send_batch(batch):
             source, bad = random.Random(seed + batch), []

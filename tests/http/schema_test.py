@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from ragfs_server import Server
-from support import FULL, installed_tool
+from support import FULL, installed_tool, stress_seed
 
 pytestmark = pytest.mark.integration
 
@@ -41,8 +41,8 @@ def run_schemathesis(server, document, phases="coverage,fuzzing", headers=(), ex
     config.write_text(operations)
     program = installed_tool("venv/bin/schemathesis")
     command = [program, "--config-file", config, "run", file, "--url", server.url, "--checks", CHECKS, "--mode", mode,
-               "--phases", phases, "--max-examples", str(examples), "--seed", "20260101", "--warnings", "off",
-               "--continue-on-failure", "--request-timeout", "20", "--suppress-health-check", "all"]
+               "--phases", phases, "--max-examples", str(examples), "--seed", str(stress_seed(20260101)),
+               "--warnings", "off", "--continue-on-failure", "--request-timeout", "20", "--suppress-health-check", "all"]
     for name, value in headers:
         command += ["--header", f"{name}:{value}"]
     result = subprocess.run(command, cwd=server.home, stdin=subprocess.DEVNULL, capture_output=True, text=True,

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
-from support import wait_until
+from support import stress_seed, wait_until
 
 pytestmark = pytest.mark.full
 both_directions = pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
@@ -18,7 +18,8 @@ def test_unrelated_data_stays(pair, start):
     for name, data in unrelated.items():
         backup.put(name, data)
     process = start(*pair)
-    process("mutate", 1, 30)
+    process("mutate", stress_seed(1), 30)
+    process("store", "/local/acme/removed.md", b"x")
     process.wait_until_copied()
     process("rm", "/local/acme", True)
     process.stop()
@@ -37,7 +38,7 @@ def test_unrelated_data_stays(pair, start):
 def test_lost_primary_leaves_the_backup(pair, start, loss):
     primary, backup = pair
     process = start(*pair, backup_compare_ms=1000)
-    process("mutate", 1, 10)
+    process("mutate", stress_seed(1), 10)
     process.wait_until_copied()
     before = files_of(backup)
     with contextlib.ExitStack() as faults:

@@ -96,6 +96,7 @@ class Link:
         self._listener = listener or socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
         self.requests = Counter()
+        self.random = random.Random(1)  # selects the requests that fail
         self._server_port, self.delay_s, self.error_ratio = server_port, delay_s, 0
         self._changed = threading.Condition()
         self._held = {}  # direction -> the first bytes of the data to hold
@@ -168,7 +169,7 @@ class Link:
                         self.requests["epoch" if path.endswith(b"/.ragfs-s3-epoch") else method.decode()] += 1
                 if is_http_request and self.delay_s:
                     time.sleep(self.delay_s)
-                if is_http_request and random.random() < self.error_ratio:
+                if is_http_request and self.random.random() < self.error_ratio:
                     source.sendall(HTTP_ERROR)
                     break
                 target.sendall(data)

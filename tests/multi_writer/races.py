@@ -7,6 +7,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from support import rounds_until
+
 FIRST = "first;"
 KINDS = ("append", "append", "rename", "remove", "create", "write_if", "append_if", "remove_if")
 
@@ -64,10 +66,13 @@ def _run(server, directory: str, etag: str, call: Call) -> None:
 
 
 def race(servers: list, root: str, rounds: int, seed: int, set_faulty=lambda _: None) -> Counter:
-    """Returns how often each kind had each result. `set_faulty(bool)` brackets the racing calls of a round."""
+    """Runs at least `rounds`, and until each kind was applied. Returns how often each kind had each result.
+
+    `set_faulty(bool)` brackets the racing calls of a round.
+    """
     rng, totals = random.Random(seed), Counter()
     with ThreadPoolExecutor(len(servers)) as pool:
-        for number in range(rounds):
+        for number in rounds_until(lambda: all(totals[kind, "applied"] for kind in KINDS), at_least=rounds):
             directory = f"{root}/{number}"
             assert servers[0].request("POST", f"/api/v1/directories?path={directory}")[0] < 300
             etag = servers[0].request("PUT", f"/api/v1/files?path={directory}/f", FIRST)[1]["ETag"]

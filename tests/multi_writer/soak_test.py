@@ -64,6 +64,7 @@ class Deployment:
         self._stack, self._redis = stack, redis
         self._s3_link, backup_link, self._redis_link = (
             stack.enter_context(Link(port)) for port in (port_of(endpoint), port_of(endpoint), redis.port))
+        self._s3_link.random.seed(seed)
         make_public(endpoint)
         self.primary, self.backup = Prefix(endpoint, self._s3_link), Prefix(endpoint, backup_link)
         self._tree = {"path": ROOT, **s3_settings(self.primary, max_calls=8),

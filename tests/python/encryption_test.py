@@ -4,12 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from support import stress_seed
 from workers import EMBEDDED, HERE, run_python
 
 
 def write_then_read(root: Path, first: dict, second: dict) -> None:
     """Each side reads the files that the other wrote. The sides are options for run_python()."""
-    for seed, (writer, reader) in enumerate(((first, second), (second, first))):
+    for seed, (writer, reader) in enumerate(((first, second), (second, first)), start=stress_seed(1)):
         assert run_python(HERE / "encryption_worker.py", root, "write", str(seed), **writer) == "done"
         assert run_python(HERE / "encryption_worker.py", root, "read", str(seed), **reader) == "done"
     for path in root.rglob("*"):

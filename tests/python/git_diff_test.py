@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from support import stress_seed
 from workers import OURS, run_python
 
 WORKER = """
@@ -77,7 +78,7 @@ def edited_texts(rng: random.Random, lines: int, edits: int, repeated_share: flo
 
 
 def generated_cases(repeated_share: float) -> list:
-    rng = random.Random(1)
+    rng = random.Random(stress_seed(1))
     return ([edited_texts(rng, rng.randrange(50), rng.randrange(5), repeated_share) for _ in range(300)] +
             [edited_texts(rng, 6000, edits, repeated_share) for edits in (1, 200)])
 
@@ -92,14 +93,15 @@ def test_missing_final_newline_and_output_limit():
 def test_large_texts_are_compared_in_parts():
     lines = [f"line {i}\n" for i in range(20_000)]
     moved = [lines[9000], *lines[:9000], *(f"new {i}\n" for i in range(5000)), *lines[9001:-1]]
-    cases = [("".join(lines), "".join(moved), NO_TIMEOUT), edited_texts(random.Random(2), 6000, 20, 1.0)]
+    cases = [("".join(lines), "".join(moved), NO_TIMEOUT),
+             edited_texts(random.Random(stress_seed(2)), 6000, 20, 1.0)]
     results = diffs(cases)
     assert [patched(before, diff) for (before, *_), diff in zip(cases, results)] == [case[1] for case in cases]
     assert changed_lines(results[0]) == 5003
 
 
 def test_timeout_gives_a_longer_but_correct_diff():
-    rng = random.Random(3)
+    rng = random.Random(stress_seed(3))
     before, after = ("".join(f"{rng.randrange(400)}\n" for _ in range(50_000)) for _ in range(2))
     (full, full_seconds), (cut, cut_seconds) = timed_diffs([(before, after, NO_TIMEOUT),
                                                             (before, after, {"timeout_ms": 20})])

@@ -222,7 +222,7 @@ def test_generated_patterns_agree_with_upstream(upstream_module):
 
 @pytest.mark.integration
 def test_generated_patterns_agree_with_ripgrep():
-    generator = Generator(2)
+    generator = Generator(stress_seed(2))
     lines = generator.lines()
 
     def ripgrep(pattern):

@@ -1,6 +1,6 @@
 """Calls the module concurrently from many threads and an event loop, and checks that no read is torn.
 
-Arguments: a directory, seconds. Prints "done". threads_test.py runs this under ThreadSanitizer.
+Arguments: a directory, seconds, a seed. Prints "done". threads_test.py runs this under ThreadSanitizer.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
 
 THREADS, TASKS, FILES = 64, 16, 40
-ROOT, SECONDS = sys.argv[1], float(sys.argv[2])
+ROOT, SECONDS, SEED = sys.argv[1], float(sys.argv[2]), int(sys.argv[3])
 EXPECTED_ERRORS = (oracle.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError)
 
 
@@ -77,7 +77,7 @@ def mount_and_unmount(client, number: int) -> None:
 
 
 def work(number: int) -> None:
-    rng = random.Random(number)
+    rng = random.Random(SEED * 100 + number)
     while not stop.is_set() and not failures:
         try:
             random_call(rng)
@@ -89,7 +89,7 @@ def work(number: int) -> None:
 
 
 async def lock_and_write(number: int) -> None:
-    rng, client = random.Random(-number), clients[number % 2]
+    rng, client = random.Random(SEED * 100 + THREADS + number), clients[number % 2]
     loop = asyncio.get_running_loop()
     while not stop.is_set():
         path = f"/local/d{rng.randrange(4)}/locked{rng.randrange(4)}"

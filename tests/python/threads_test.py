@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from support import FULL, ROOT, run
+from support import FULL, ROOT, run, stress_seed
 from workers import EMBEDDED, HERE, worker_env
 
 SECONDS = 60 if FULL else 20
@@ -23,6 +23,6 @@ def test_threads_under_tsan(tmp_path):
     options = f"exitcode=66 second_deadlock_stack=1 suppressions={tmp_path}/suppressions"
     # The interpreter is not instrumented, so the sanitizer's runtime must be preloaded.
     command = ["setarch", "-R", "env", f"LD_PRELOAD={library}", sys.executable, HERE / "threads.py", tmp_path / "root",
-               str(SECONDS)]
+               str(SECONDS), str(stress_seed(1))]
     env = {**worker_env(ROOT / "build" / "tsan" / "python", EMBEDDED), "TSAN_OPTIONS": options}
     assert run(command, env=env, timeout=600).strip() == "done"
