@@ -42,7 +42,8 @@ def run_schemathesis(server, document, phases="coverage,fuzzing", headers=(), ex
     program = installed_tool("venv/bin/schemathesis")
     command = [program, "--config-file", config, "run", file, "--url", server.url, "--checks", CHECKS, "--mode", mode,
                "--phases", phases, "--max-examples", str(examples), "--seed", str(stress_seed(20260101)),
-               "--warnings", "off", "--continue-on-failure", "--request-timeout", "20", "--suppress-health-check", "all"]
+               "--warnings", "off", "--continue-on-failure", "--request-timeout", "20",
+               "--suppress-health-check", "all"]
     for name, value in headers:
         command += ["--header", f"{name}:{value}"]
     result = subprocess.run(command, cwd=server.home, stdin=subprocess.DEVNULL, capture_output=True, text=True,

@@ -212,7 +212,7 @@ def test_addresses_and_tls():
 def test_slow_and_silent_clients():
     """Only the timeout under test can close the connection, because the others are an hour."""
     sent = {"idle_timeout_ms": b"", "header_timeout_ms": b"GET /api/v1/stat?pa",
-            "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 9\r\n\r\nabc"}
+            "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na"}
     for short, data in sent.items():
         limits = "\n".join(f"{name}: {300 if name == short else 3_600_000}" for name in sent)
         with Server(limits) as server, server.socket() as sock:
