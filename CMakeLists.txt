@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-set(CMAKE_UNITY_BUILD_BATCH_SIZE 20 CACHE STRING "Sources that a unity build compiles together")
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0 CACHE STRING "Sources that a unity build compiles together; 0 for a whole library")
 project(ragfs VERSION 0.3.0 LANGUAGES CXX)
 
 option(RAGFS_DEVELOPER "Treat warnings as errors, and link with mold if it is installed" OFF)
@@ -36,67 +36,45 @@ if(RAGFS_WHEEL)
 endif()
 
 # A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
+# Libraries are few and large, because each one spends several seconds on the same standard templates.
 ragfs_library(base ragfs/base PROFILE hot
               DEPS PkgConfig::FMT PkgConfig::JSON PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
 ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::ICU PkgConfig::OPENSSL)
 ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
-ragfs_library(clients_redis ragfs/clients/redis FEATURE REDIS DEPS ragfs_base PkgConfig::HIREDIS PkgConfig::OPENSSL)
-ragfs_library(clients_s3 ragfs/clients/s3 FEATURE S3 DEPS ragfs_base PkgConfig::OPENSSL PkgConfig::S3 PkgConfig::JSON)
-ragfs_library(clients_dynamic ragfs/clients/dynamic DEPS ragfs_base ${CMAKE_DL_LIBS})
-ragfs_library(clients_sql ragfs/clients/sql DEPS ragfs_base PkgConfig::SQLITE)
-ragfs_only_with(POSTGRES ragfs_clients_sql SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
-ragfs_only_with(MARIADB ragfs_clients_sql SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
+ragfs_library(kv_clients "ragfs/clients/dynamic;ragfs/clients/redis" DEPS ragfs_base ${CMAKE_DL_LIBS})
+ragfs_only_with(REDIS ragfs_kv_clients SOURCES ragfs/clients/redis/*.cc DEPS PkgConfig::HIREDIS PkgConfig::OPENSSL)
+# Every build parses the redis section.
+set_property(SOURCE ragfs/clients/redis/redis_config.cc PROPERTY HEADER_FILE_ONLY OFF)
 
-ragfs_library(leases ragfs/locks/leases DEPS ragfs_fs)
-ragfs_library(locks ragfs/locks PROFILE hot DEPS ragfs_leases)
-ragfs_library(locks_redis ragfs/locks/redis FEATURE REDIS DEPS ragfs_leases ragfs_clients_redis)
+ragfs_library(locks "ragfs/locks;ragfs/locks/*" PROFILE hot DEPS ragfs_fs)
+ragfs_only_with(REDIS ragfs_locks SOURCES ragfs/locks/redis/*.cc DEPS ragfs_kv_clients)
+ragfs_library(coordination "ragfs/coordination;ragfs/coordination/*" PROFILE hot DEPS ragfs_fs)
+ragfs_only_with(REDIS ragfs_coordination SOURCES ragfs/coordination/redis/*.cc DEPS ragfs_kv_clients)
 
-ragfs_library(coordination ragfs/coordination PROFILE hot DEPS ragfs_fs)
-ragfs_library(coordination_host ragfs/coordination/host DEPS ragfs_coordination)
-ragfs_library(coordination_redis ragfs/coordination/redis FEATURE REDIS DEPS ragfs_coordination ragfs_clients_redis)
-ragfs_library(coordination_epoch ragfs/coordination/epoch DEPS ragfs_coordination_host)
-ragfs_library(coordination_watch ragfs/coordination/watch DEPS ragfs_coordination)
-
-ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
-ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
-ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
-ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_clients_sql)
-ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql ragfs_json)
-ragfs_only_with(REDIS ragfs_backends_queue DEPS ragfs_clients_redis ragfs_clients_dynamic
+ragfs_library(backends "ragfs/backends/kv;ragfs/backends/local;ragfs/backends/mem" PROFILE hot DEPS ragfs_fs)
+ragfs_library(databases "ragfs/clients/sql;ragfs/backends/sql;ragfs/backends/queue" DEPS ragfs_json PkgConfig::SQLITE)
+ragfs_only_with(POSTGRES ragfs_databases SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
+ragfs_only_with(MARIADB ragfs_databases SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
+ragfs_only_with(REDIS ragfs_databases DEPS ragfs_kv_clients
                 SOURCES ragfs/backends/queue/redis_queue_store.cc ragfs/backends/queue/library_commands.cc)
-ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_coordination ragfs_locks ragfs_clients_s3)
-ragfs_library(backends_serverinfo ragfs/backends/serverinfo DEPS ragfs_fs ragfs_json)
+ragfs_library(s3 "ragfs/clients/s3;ragfs/backends/s3" FEATURE S3
+              DEPS ragfs_coordination ragfs_json ragfs_locks PkgConfig::S3)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/*" PROFILE hot DEPS ragfs_coordination ragfs_locks)
-
-ragfs_library(mirror ragfs/mirror DEPS ragfs_encryption ragfs_backends_local PkgConfig::JSON)
-
-ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
-ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
-ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_index)
-ragfs_only_with(URING ragfs_store_disk DEPS PkgConfig::URING)
-ragfs_library(store_tiering ragfs/store/tiering PROFILE hot DEPS ragfs_store_memory ragfs_store_disk)
+ragfs_library(mirror ragfs/mirror DEPS ragfs_backends ragfs_encryption ragfs_json)
+ragfs_library(store ragfs/store/* PROFILE hot DEPS ragfs_base)
+ragfs_only_with(URING ragfs_store DEPS PkgConfig::URING)
 
 ragfs_library(plugin_host plugins/host DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
-ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs_cache ragfs_store_tiering)
-ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
-ragfs_library(providers_dynamic ragfs/providers/dynamic DEPS ragfs_cache ragfs_clients_dynamic)
-ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host ragfs_store_disk)
-ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache ragfs_clients_redis)
+ragfs_library(providers ragfs/providers/* PROFILE hot DEPS ragfs_cache ragfs_kv_clients ragfs_plugin_host ragfs_store)
+ragfs_only_with(REDIS ragfs_providers SOURCES ragfs/providers/redis/*.cc)
 
-ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_redis ragfs_json PkgConfig::YAML)
-if(NOT RAGFS_HAVE_REDIS)
-  target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
-endif()
-ragfs_library(runtime "ragfs/runtime;ragfs/runtime/*"
-              DEPS ragfs_config ragfs_cache ragfs_encryption ragfs_mirror ragfs_locks_redis
-                   ragfs_coordination_host ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch
-                   ragfs_backends_local ragfs_backends_mem
-                   ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
-                   ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
-                   ragfs_providers_dynamic PkgConfig::PROMETHEUS)
+ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_json ragfs_kv_clients PkgConfig::YAML)
+ragfs_library(runtime "ragfs/backends/serverinfo;ragfs/runtime;ragfs/runtime/*"
+              DEPS ragfs_backends ragfs_config ragfs_databases ragfs_mirror ragfs_providers ragfs_s3
+                   PkgConfig::PROMETHEUS)
 ragfs_embed_text(ragfs_runtime docs/reference/metrics.md ragfs/runtime/metrics/metrics_page.h ragfs::metrics_reference)
 ragfs_library(server "ragfs/server;ragfs/server/*" FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 if(RAGFS_HAVE_SERVER)
@@ -111,15 +89,17 @@ ragfs_only_with(FUSE ragfs_cli SOURCES ragfs/cli/mount/mount.cc DEPS ragfs_fuse)
 
 add_executable(ragfs ragfs/cli/main.cc)
 target_link_libraries(ragfs PRIVATE ragfs_cli)
+ragfs_use_profile(ragfs warm)
 
 # The process in which an engine plugin runs.
 add_executable(ragfs-engine-host plugins/host/main.cc)
 target_link_libraries(ragfs-engine-host PRIVATE ragfs_plugin_host)
+ragfs_use_profile(ragfs-engine-host warm)
 
 ragfs_library(test_hooks tests/support/hooks PROFILE hot DEPS ragfs_base)
 ragfs_library(scripted_provider tests/support/scripted DEPS ragfs_cache)
-ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache ragfs_backends_local ragfs_backends_mem
-              ragfs_backends_sql ragfs_providers_embedded ragfs_scripted_provider ragfs_test_hooks)
+ragfs_library(stress tools/stress PROFILE hot
+              DEPS ragfs_backends ragfs_databases ragfs_providers ragfs_scripted_provider ragfs_test_hooks)
 add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
 target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)
 ragfs_use_profile(ragfs-stress cold)

@@ -16,13 +16,13 @@ foreach(source ${sources})
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE ragfs_bench_support)
   if(name MATCHES "^bench_disk") # these need only the store, which builds faster
-    target_link_libraries(${name} PRIVATE ragfs_store_tiering PkgConfig::JSON)
+    target_link_libraries(${name} PRIVATE ragfs_store PkgConfig::JSON)
   else()
     target_link_libraries(${name} PRIVATE ragfs_bench_stack RocksDB::rocksdb-shared)
   endif()
 endforeach()
 
-target_link_libraries(bench_redis PRIVATE ragfs_providers_redis PkgConfig::HIREDIS)
+target_link_libraries(bench_redis PRIVATE ragfs_providers PkgConfig::HIREDIS)
 
 # bench_http starts the ragfs program.
 target_compile_definitions(bench_http PRIVATE RAGFS_PROGRAM="${PROJECT_BINARY_DIR}/ragfs")

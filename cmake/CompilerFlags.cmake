@@ -39,6 +39,14 @@ if(RAGFS_BUILD_FUZZERS)
   add_link_options(-fsanitize=address,undefined)
 endif()
 
+# ccache needs the sloppiness to accept precompiled headers. CCACHE_DISABLE=1 in the environment turns it off.
+find_program(RAGFS_CCACHE ccache NO_CACHE)
+if(RAGFS_CCACHE AND PROJECT_IS_TOP_LEVEL AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
+  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
+      ${RAGFS_CCACHE})
+  add_compile_options("$<$<CXX_COMPILER_ID:Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+endif()
+
 if(RAGFS_DEVELOPER)
   set(CMAKE_COMPILE_WARNING_AS_ERROR ON)
   find_program(RAGFS_MOLD mold)

@@ -13,11 +13,13 @@ function(ragfs_define_profile name)
   file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/generated/empty.cc CONTENT "")
   add_library(${target} OBJECT EXCLUDE_FROM_ALL ${PROJECT_BINARY_DIR}/generated/empty.cc)
   target_compile_options(${target} PUBLIC "$<$<CONFIG:Release>:${ARG_RELEASE}>" "$<$<CONFIG:Debug>:${ARG_DEBUG}>")
-  target_link_libraries(${target} PRIVATE PkgConfig::FMT ${ARG_DEPS})
+  target_link_libraries(${target} PRIVATE PkgConfig::FMT PkgConfig::XXHASH ${ARG_DEPS})
   target_precompile_headers(${target} PRIVATE
     <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <expected> <filesystem> <fstream>
     <functional> <map> <memory> <mutex> <optional> <set> <shared_mutex> <span> <string> <thread> <unordered_map>
-    <vector> <fmt/format.h> ${ARG_HEADERS})
+    <vector> <fmt/format.h>
+    # Nearly every library includes these, so a change to one of them rebuilds everything anyway.
+    [["ragfs/base/hash.h"]] [["ragfs/base/sync.h"]] [["ragfs/config.h"]] [["ragfs/file_system.h"]] ${ARG_HEADERS})
 endfunction()
 
 function(ragfs_use_profile target name)
@@ -60,13 +62,14 @@ function(ragfs_library name folders)
 endfunction()
 
 # ragfs_only_with(FEATURE TARGET [SOURCES ...] [DEPS ...])
-# Compiles these SOURCES of TARGET, and links DEPS, only if the optional FEATURE is built.
+# Compiles these SOURCES (names or globs) of TARGET, and links DEPS, only if the optional FEATURE is built.
 function(ragfs_only_with feature target)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPS" ${ARGN})
   if(RAGFS_HAVE_${feature})
     target_link_libraries(${target} PUBLIC ${ARG_DEPS})
-  else()
-    set_property(SOURCE ${ARG_SOURCES} PROPERTY HEADER_FILE_ONLY ON)
+  elseif(ARG_SOURCES)
+    file(GLOB sources ${ARG_SOURCES})
+    set_property(SOURCE ${sources} PROPERTY HEADER_FILE_ONLY ON)
   endif()
 endfunction()
 

@@ -18,11 +18,23 @@ add_library(ragfs_test_main STATIC support/main.cc)
 target_link_libraries(ragfs_test_main PUBLIC PkgConfig::GMOCK ragfs_base ragfs_rule_catalog ragfs_test_hooks)
 ragfs_use_profile(ragfs_test_main test)
 
-# ragfs_test(NAME FOLDERS ... [SOURCES ...] [DEPS ...] [RUNS ...])
+# A group is a test program, a folder of pytest files, or both. The target GROUP_tests builds what its cases run.
+function(ragfs_group_needs group)
+  if(NOT TARGET ${group}_tests)
+    add_custom_target(${group}_tests)
+    set_property(DIRECTORY APPEND PROPERTY test_groups ${group})
+  endif()
+  add_dependencies(${group}_tests ${ARGN})
+endfunction()
+
+add_custom_target(quick_tests)
+
+# ragfs_test(NAME [INTEGRATION] FOLDERS ... [SOURCES ...] [DEPS ...] [RUNS ...])
 # Builds the program NAME_test from SOURCES and each *_test.cc in or below FOLDERS. NAME is the CTest label of its
-# cases. RUNS names the programs that the tests start.
+# cases. RUNS names the programs that the tests start. INTEGRATION means that no case is quick, so that a plain ./test
+# need not build the program.
 function(ragfs_test name)
-  cmake_parse_arguments(ARG "" "" "FOLDERS;SOURCES;DEPS;RUNS" ${ARGN})
+  cmake_parse_arguments(ARG "INTEGRATION" "" "FOLDERS;SOURCES;DEPS;RUNS" ${ARGN})
   list(TRANSFORM ARG_FOLDERS REPLACE ".+" "${PROJECT_SOURCE_DIR}/\\0/*_test.cc")
   file(GLOB_RECURSE tests CONFIGURE_DEPENDS ${ARG_FOLDERS})
   list(FILTER tests EXCLUDE REGEX "yuanrong_sdk_test")  # added below if the SDK is installed
@@ -35,18 +47,23 @@ function(ragfs_test name)
   set_target_properties(${name}_test PROPERTIES CROSSCOMPILING_EMULATOR "${test_launcher}")
   gtest_discover_tests(${name}_test TEST_PREFIX ${name}. NO_PRETTY_VALUES NO_PRETTY_TYPES DISCOVERY_TIMEOUT 120)
   set(test_programs ${test_programs} ${name} PARENT_SCOPE)
+  ragfs_group_needs(${name} ${name}_test)
+  if(ARG_INTEGRATION)
+    set(integration_programs ${integration_programs} ${name} PARENT_SCOPE)
+  else()
+    add_dependencies(quick_tests ${name}_test)
+  endif()
 endfunction()
 
 ragfs_test(base FOLDERS ragfs/base tests/support/hooks)
-ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends_mem)
+ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends)
 ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
-ragfs_test(coordination FOLDERS ragfs/coordination
-           DEPS ragfs_coordination_epoch ragfs_coordination_redis ragfs_coordination_watch)
+ragfs_test(coordination FOLDERS ragfs/coordination DEPS ragfs_coordination)
 ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
 ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache)
-ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_tiering)
-ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/support/scripted
-           DEPS ragfs_runtime ragfs_scripted_provider)
+ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store)
+ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/engine_host tests/support/scripted
+           DEPS ragfs_scripted_provider ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(config FOLDERS ragfs/config ragfs/json ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
 ragfs_test(server FOLDERS ragfs/server DEPS ragfs_server)
 ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_openviking_client ragfs_test_servers)
@@ -54,20 +71,21 @@ ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_open
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
 ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
-ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_coordination_epoch ragfs_stress)
+ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers
            RUNS ragfs-engine-host fake_provider)
-ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
+ragfs_test(engines INTEGRATION FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
-ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)
+ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers ragfs_backends)
 ragfs_test(mirror FOLDERS ragfs/mirror tests/mirror DEPS ragfs_runtime)
-ragfs_test(mooncake_fence FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc DEPS ragfs_test_servers RUNS ragfs)
+ragfs_test(mooncake_fence INTEGRATION FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc
+           DEPS ragfs_test_servers RUNS ragfs)
 ragfs_test(recovery FOLDERS tests/recovery DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
 ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)
-ragfs_test(s3 FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
-ragfs_test(sql FOLDERS tests/sql DEPS ragfs_openviking_client ragfs_stress ragfs_test_servers)
+ragfs_test(s3 INTEGRATION FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
+ragfs_test(sql INTEGRATION FOLDERS tests/sql DEPS ragfs_openviking_client ragfs_stress ragfs_test_servers)
 
 if(TARGET yuanrong_sdk)
   # This test needs only the SDK's headers.
@@ -82,13 +100,15 @@ ragfs_engine_plugin(slow plugins/fakes/slow_engine.cc)
 
 # A library for the provider `dynamic`. Its copy of our Redis client is hidden from the program that loads it.
 add_library(fake_provider MODULE plugins/fakes/fake_provider.cc)
-target_link_libraries(fake_provider PRIVATE ragfs_clients_redis PkgConfig::JSON -Wl,--exclude-libs,ALL -Wl,-Bsymbolic)
-set_target_properties(fake_provider PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+target_link_libraries(fake_provider PRIVATE ragfs_kv_clients PkgConfig::JSON -Wl,--exclude-libs,ALL -Wl,-Bsymbolic)
+ragfs_use_profile(fake_provider warm)
+set_target_properties(fake_provider PROPERTIES DEFINE_SYMBOL "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 # The native Mooncake plugin, linked with a stand-in for libmooncake_store.
 add_library(test_mooncake_store STATIC plugins/mooncake_library/library.cc)
 target_include_directories(test_mooncake_store SYSTEM PUBLIC plugins/mooncake_library)
-target_link_libraries(test_mooncake_store PUBLIC ragfs_providers_plugin)
+target_link_libraries(test_mooncake_store PUBLIC ragfs_providers)
+ragfs_use_profile(test_mooncake_store warm)
 ragfs_engine_plugin(mooncake_tested ../plugins/mooncake/mooncake_engine.cc)
 target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
 
@@ -103,6 +123,27 @@ add_custom_command(OUTPUT ${pytest_cases} DEPENDS ${pytest_inputs} WORKING_DIREC
                    COMMAND ${Python_EXECUTABLE} -m pytest --collect-only -qq --ctest-file=${pytest_cases} tests
                    VERBATIM)
 add_custom_target(pytest_cases ALL DEPENDS ${pytest_cases})
+
+add_custom_target(pytest_programs)
+add_dependencies(pytest_programs pytest_cases ragfs_programs fake_provider)
+if(NOT RAGFS_SANITIZE AND TARGET ragfs_python)  # an ordinary interpreter cannot load an instrumented module
+  add_dependencies(pytest_programs ragfs_python)
+endif()
+file(GLOB pytest_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
+foreach(file ${pytest_files})
+  cmake_path(GET file PARENT_PATH folder)
+  ragfs_group_needs(${folder} pytest_programs)
+endforeach()
+ragfs_group_needs(deployment backends_test contract_test store_test large_pages)
+ragfs_group_needs(packaging ragfs_shared)
+ragfs_group_needs(run cache_test)
+add_dependencies(quick_tests deployment_tests packaging_tests)
+
+add_custom_target(smoke_tests)
+add_dependencies(smoke_tests pytest_cases ragfs)
+
+get_directory_property(test_groups test_groups)
+file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/groups.txt "${test_groups}")  # for ./test
 
 include(mutants/mutants.cmake)
 

@@ -30,8 +30,6 @@ jobs:
     env:
       CCACHE_DIR: /var/cache/ccache
       CCACHE_MAXSIZE: 1500M
-      CCACHE_SLOPPINESS: pch_defines,time_macros,include_file_mtime,include_file_ctime
-      CMAKE_CXX_COMPILER_LAUNCHER: ccache
       CXXFLAGS: ${{ matrix.part == 'long' && '--coverage -fprofile-update=atomic' || '' }}
     steps:
       - run: |

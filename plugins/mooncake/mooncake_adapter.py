@@ -39,7 +39,7 @@ MAX_EXPIRING = 100_000  # expiry times that Expiry tracks
 SPACE_PROBE_BYTES = 1 << 20
 
 # Mooncake's error codes. plugins/mooncake/status.h has the same table with the name of each code, and
-# tests/plugins/mooncake_mapping_test.cc compares the two. Codes that are missing from STATUS map to INTERNAL.
+# tests/engine_host/mooncake_mapping_test.cc compares the two. Codes missing from STATUS map to INTERNAL.
 NOT_FOUND, NO_SPACE, NO_TRANSFER, BAD_PARAMETERS = -704, -200, -800, -600
 HAS_TASK = -708  # the object is being copied, or is queued for offloading
 SSD_UNREADABLE = {-1101, -1102}  # the object is listed, but its SSD copy cannot be read

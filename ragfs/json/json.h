@@ -1,4 +1,4 @@
-// JSON output with nlohmann-json, for text that may not be valid UTF-8.
+// JSON input and output with nlohmann-json, for text that may not be valid UTF-8.
 //
 // nlohmann/json.hpp is slow to compile, so this header only declares Json. A .cc file that needs the definition must
 // include nlohmann/json.hpp itself.
@@ -14,6 +14,10 @@ namespace ragfs {
 
 // Keeps fields in the order of insertion.
 using Json = nlohmann::ordered_json;
+
+// Parses `text`. If it is not valid JSON, is_discarded() of the result is true. Prefer this to Json::parse(), which
+// compiles the parser again in the caller's library.
+Json parse_json(std::string_view text);
 
 // Serializes `json` on one line, or with `indent` spaces per level. Invalid UTF-8 becomes U+FFFD instead of an
 // exception.

@@ -9,6 +9,7 @@
 #include "ragfs/base/random.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
@@ -72,7 +73,7 @@ Result<bool> PrimaryStore::was_copied_by_upstream(const Context& ctx, PathView p
   const std::string file = fmt::format("{}/_system/partitions/0/segments/manifest.json", path.text());
   const Result<Bytes> text = files_->read(ctx, PathView::from_normal(file), 0, 0);
   if (!text) return is_absence(text.error().code) ? Result<bool>(false) : std::unexpected(text.error());
-  const auto manifest = nlohmann::json::parse(text->view(), nullptr, /*allow_exceptions=*/false);
+  const auto manifest = parse_json(text->view());
   return manifest.contains("backend_states") && manifest["backend_states"].contains(std::string(backup));
 }
 

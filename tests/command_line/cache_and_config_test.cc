@@ -13,7 +13,7 @@ namespace {
 
 using nlohmann::json;
 
-json parse_json(const std::string& text) {
+json expect_json(const std::string& text) {
   json out = json::parse(text, nullptr, false);
   EXPECT_FALSE(out.is_discarded()) << text;
   return out;
@@ -25,7 +25,7 @@ json parse_last_line(const Outcome& outcome) {
   std::string line;
   std::string last;
   while (std::getline(lines, line)) last = line;
-  return parse_json(last);
+  return expect_json(last);
 }
 
 class CacheCommands : public CommandLineTest {
@@ -133,7 +133,7 @@ TEST_F(CacheCommands, PurgeRemovesTheBytesFromTheDisk) {
   ASSERT_TRUE(on_disk("the secret of d"));
   const Outcome purged = with_disk({"--json", "cache", "purge", "--account", "d"});
   ASSERT_EQ(purged.code, 0) << purged.err;
-  EXPECT_GE(parse_json(purged.out)["erased"], 1);
+  EXPECT_GE(expect_json(purged.out)["erased"], 1);
   EXPECT_EQ(with_disk({"cache", "purge", "--account", "d"}).err, "")
       << "the disk cache outlives the process, so no warning";
   EXPECT_FALSE(on_disk("the secret of d"));
@@ -145,7 +145,7 @@ TEST_F(CacheCommands, RejectsProcessLocalCommandOutsideShell) {
   const Outcome outcome = ragfs({"cache", "flush"});
   EXPECT_EQ(outcome.code, 6);
   EXPECT_TRUE(contains(outcome.err, "no running process")) << outcome.err;
-  EXPECT_EQ(parse_json(shell("cache off --json\n").out)["message"], "cache is off");
+  EXPECT_EQ(expect_json(shell("cache off --json\n").out)["message"], "cache is off");
   EXPECT_EQ(ragfs({"cache", "invalidate"}).code, 2);
   EXPECT_EQ(ragfs({"cache", "invalidate", "/../x"}).code, 2);
 }
@@ -174,7 +174,7 @@ TEST_F(ConfigCommands, CheckReportsEveryProblemWithItsLocation) {
   Outcome outcome = run({"config", "check", good});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_EQ(outcome.out, good + ": ok\n");
-  EXPECT_EQ(parse_json(run({"--json", "config", "check", good}).out)["ok"], true);
+  EXPECT_EQ(expect_json(run({"--json", "config", "check", good}).out)["ok"], true);
   EXPECT_EQ(run({"--config", good, "cat", "/f.md"}).out, "content\n");
 
   const std::string bad =
@@ -187,7 +187,7 @@ TEST_F(ConfigCommands, CheckReportsEveryProblemWithItsLocation) {
                            ":8: storage.agfs.cache.enabld: unknown key; did you mean \"enabled\"?"}) {
     EXPECT_TRUE(contains(outcome.err, part)) << part << "\n" << outcome.err;
   }
-  const json error = parse_json(run({"--json", "config", "check", bad}).err)["error"];
+  const json error = expect_json(run({"--json", "config", "check", bad}).err)["error"];
   EXPECT_EQ(error["kind"], "config");
   EXPECT_EQ(error["exit_code"], 3);
 }
@@ -250,10 +250,10 @@ TEST_F(ConfigCommands, ShowPrintsValidEffectiveConfiguration) {
   EXPECT_TRUE(contains(output.out, "sdk_concurrency: 7")) << output.out;
   dir_.write("again.yaml", output.out);
   EXPECT_EQ(run({"config", "check", dir_.file("again.yaml")}).code, 0);
-  EXPECT_EQ(parse_json(
+  EXPECT_EQ(expect_json(
                 run({"--config", good, "--json", "config", "show"}).out)["storage"]["agfs"]["cache"]["sdk_concurrency"],
             7);
-  EXPECT_TRUE(parse_json(run({"config", "schema"}).out).contains("properties"));
+  EXPECT_TRUE(expect_json(run({"config", "schema"}).out).contains("properties"));
 }
 
 TEST_F(ConfigCommands, DoctorPrintsOneLinePerProblem) {

@@ -68,17 +68,17 @@ std::string message_text(const QueueMessage& message) {
 
 Result<QueueMessage> parse_message(std::string_view text) {
   QueueMessage message;
-  const auto row = nlohmann::json::parse(extract_data(text, message.data), nullptr, /*allow_exceptions=*/false);
+  const auto row = parse_json(extract_data(text, message.data));
   if (!row.is_object() || !row.contains("id") || !row["id"].is_string() || !row.contains("data")) {
     return fail(ErrorCode::serialization, "the stored queue message is malformed");
   }
   message.id = row["id"].get<std::string>();
   const auto& data = row["data"];
   if (data.is_string()) message.data = data.get<std::string>();
-  for (const auto& byte : data.is_array() ? data : nlohmann::json::array()) {
+  for (const auto& byte : data.is_array() ? data : Json::array()) {
     if (byte.is_number_integer()) message.data.push_back(static_cast<char>(byte.get<int>()));
   }
-  const auto timestamp = row.value("timestamp", nlohmann::json());
+  const auto timestamp = row.value("timestamp", Json());
   if (timestamp.is_string()) message.timestamp_ns = parse_rfc3339(timestamp.get<std::string>());
   if (timestamp.is_number()) {
     message.timestamp_ns = std::llround(timestamp.get<double>() * static_cast<double>(kNsPerSec));

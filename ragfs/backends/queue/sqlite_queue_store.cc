@@ -29,7 +29,7 @@ using sql::Connection;
 using sql::Param;
 using sql::QueryResult;
 
-constexpr std::string_view kBegin = "BEGIN IMMEDIATE";
+constexpr std::string_view kBeginImmediate = "BEGIN IMMEDIATE";
 constexpr int64_t kRecoveryIntervalMs = 1'000;
 
 constexpr std::string_view kSchema = R"sql(
@@ -185,7 +185,7 @@ template <typename Operation>
 std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation) {
   return with_connection(/*for_writing=*/true,
                          [&](Connection& connection) -> std::invoke_result_t<Operation, Connection&> {
-                           auto transaction = sql::Transaction::begin(connection, kBegin, Deadline::never());
+                           auto transaction = sql::Transaction::begin(connection, kBeginImmediate, Deadline::never());
                            if (!transaction) return std::unexpected(std::move(transaction.error()));
                            auto result = operation(connection);
                            if (!result) return result;

@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/secret_file.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs::cli {
 namespace {
@@ -112,7 +113,7 @@ Result<Json> ServerClient::send(std::string_view route, const std::optional<std:
 }
 
 Result<Json> ServerClient::parse_response(long status, const std::string& text) const {
-  Json json = Json::parse(text, nullptr, /*allow_exceptions=*/false);
+  Json json = parse_json(text);
   if (json.is_object() && status / 100 == 2) return json;
   if (!json.is_object() || !json["kind"].is_string() || !json["error"].is_string()) {
     return fail(ErrorCode::serialization,

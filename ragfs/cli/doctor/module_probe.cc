@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "ragfs/cli/output/text.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs::cli {
 namespace {
@@ -89,7 +90,7 @@ Result<LoadedModule> probe_openviking() {
   const std::string python = interpreter_of(server);
   const std::string line = answer_of(fmt::format("{} -c {}", quote_for_shell(python), quote_for_shell(kProbeScript)));
   const std::string text = line.starts_with(kAnswerPrefix) ? line.substr(kAnswerPrefix.size()) : "";
-  const auto answer = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  const auto answer = parse_json(text);
   if (!answer.is_object()) return fail(ErrorCode::io, fmt::format("{} cannot import OpenViking: {}", python, line));
   return LoadedModule{.python = python,
                       .openviking_version = answer.value("openviking_version", ""),

@@ -13,6 +13,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/clients/s3/credential_process.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -60,7 +61,7 @@ Result<ExpiringCredentials> credentials_from(const std::function<std::string(con
 
 Result<ExpiringCredentials> parse_json_credentials(const Result<std::string>& body, bool from_process) {
   if (!body) return std::unexpected(body.error());
-  const nlohmann::json json = nlohmann::json::parse(*body, nullptr, /*allow_exceptions=*/false);
+  const Json json = parse_json(*body);
   if (!json.is_object()) return fail(ErrorCode::config, "the response is not a JSON object");
   if (from_process && (!json.contains("Version") || json["Version"] != 1)) {
     return fail(ErrorCode::config, "the response must have \"Version\": 1");

@@ -40,7 +40,7 @@ std::string base_of(const RedisConfig& config) {
   return out;
 }
 
-ProviderCapabilities capabilities_of(const RedisConfig& config) {
+ProviderCapabilities redis_capabilities(const RedisConfig& config) {
   const bool one_slot = config.mode != Mode::cluster || !config.hash_tag.empty();
   return {.native_ttl = true,
           .batch_get = true,
@@ -89,7 +89,7 @@ RedisProvider::RedisProvider(RedisConfig config, std::shared_ptr<const TlsContex
       router_(make_router(context_)),
       executor_(context_, *router_),
       key_base_(base_of(context_.config)),
-      capabilities_(capabilities_of(context_.config)),
+      capabilities_(redis_capabilities(context_.config)),
       tokens_(random_u64() & ~uint64_t{0xffffffff}) {}  // random high bits keep the tokens of clients distinct
 
 RedisProvider::~RedisProvider() { router_->close(); }

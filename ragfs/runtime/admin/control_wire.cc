@@ -11,6 +11,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
@@ -91,7 +92,7 @@ Result<Json> receive_message(int fd, size_t max_bytes, Deadline deadline) {
       return std::unexpected(ready.error());
     }
   }
-  Json message = line.size() <= max_bytes ? Json::parse(line, nullptr, /*allow_exceptions=*/false) : Json();
+  Json message = line.size() <= max_bytes ? parse_json(line) : Json();
   if (message.is_object()) return message;
   return fail(ErrorCode::serialization, fmt::format("expected a JSON object of at most {} bytes", max_bytes));
 }

@@ -13,6 +13,7 @@
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/random.h"
+#include "ragfs/json/json.h"
 #include "ragfs/runtime/admin/control_wire.h"
 
 namespace ragfs {
@@ -57,7 +58,7 @@ std::optional<ProcessRecord> read_process_record(const std::string& base) {
   std::string text(static_cast<size_t>(info.st_size), '\0');
   if (pread_fully(files, fd.get(), text.data(), text.size(), 0) < 0) return std::nullopt;
   try {
-    const Json json = Json::parse(text);
+    const Json json = parse_json(text);
     const auto field = [](const Json& object, const char* name) { return object.at(name).get<std::string>(); };
     ProcessRecord record{json.at("pid").get<int64_t>(), field(json, "program"), field(json, "config_file"), {}};
     for (const Json& mount : json.at("mounts")) {

@@ -11,6 +11,7 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "ragfs/json/json.h"
 #include "ragfs/server/console.h"
 #include "ragfs/server/dispatch/openapi.h"
 #include "ragfs/server/dispatch/redaction.h"
@@ -63,7 +64,7 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
   if (const std::string* path = target.parameter("path")) paths.push_back(*path);
   // The size limit avoids parsing a large body again only for an error message. A rename names two paths.
   if (request.method == "POST" && request.body.size() <= 2 * kMaxPathBytes) {
-    const Json body = Json::parse(request.body, nullptr, /*allow_exceptions=*/false);
+    const Json body = parse_json(request.body);
     for (const char* field : {"path", "newPath"}) {
       if (body.contains(field) && body[field].is_string()) paths.push_back(body[field].get<std::string>());
     }

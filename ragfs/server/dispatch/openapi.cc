@@ -5,6 +5,7 @@
 #include <string>
 
 #include "ragfs/config/node.h"
+#include "ragfs/json/json.h"
 #include "ragfs/server/routes/reply.h"
 
 namespace ragfs::server {
@@ -15,7 +16,7 @@ Json yaml_to_json(const Node& node) {
   switch (node.kind) {
     case Node::Kind::null: break;
     case Node::Kind::scalar:
-      if (!node.quoted) json = Json::parse(node.text, nullptr, /*allow_exceptions=*/false);
+      if (!node.quoted) json = parse_json(node.text);
       if (!json.is_number() && !json.is_boolean()) json = node.text;
       break;
     case Node::Kind::sequence:

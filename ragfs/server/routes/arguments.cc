@@ -4,6 +4,8 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/json/json.h"
+
 namespace ragfs::server {
 namespace {
 
@@ -66,7 +68,7 @@ Result<BodyFields> BodyFields::parse(const Call& call) {
   if (call.request.body.size() > kMaxBytes) {
     return fail(ErrorCode::too_large, fmt::format("the JSON body exceeds {} bytes", kMaxBytes));
   }
-  Json json = Json::parse(call.request.body, nullptr, /*allow_exceptions=*/false);
+  Json json = parse_json(call.request.body);
   if (!json.is_object()) return fail(ErrorCode::invalid_argument, "the body must be a JSON object");
   return BodyFields(std::move(json));
 }
