@@ -1,7 +1,8 @@
 """Runs test cases with CTest, several in one process where that is safe, and returns the result of each case.
 
 Starting an interpreter, a sanitizer or a server takes longer than most cases. So the cases of one pytest file form a
-batch, and so do those of one GoogleTest suite with the label "batched". Every other case is a batch of its own.
+batch, and so do those of one GoogleTest suite with the label "batched". Every other case is a batch of its own,
+and so is each case with the label "slow" or "full".
 """
 
 import os
@@ -66,7 +67,8 @@ class Batch:
         properties.pop("SKIP_REGULAR_EXPRESSION", None)  # CTest does not export the expression
         if len(self.tests) == 1:
             properties["SKIP_REGULAR_EXPRESSION"] = r"\[  SKIPPED \]|" "\n1 skipped"
-        properties["COST"] = len(self.tests)  # the largest start first
+        # The longest start first, so that none of them runs alone at the end.
+        properties["COST"] = MAX_BATCH_CASES + 1 if "slow" in self.tests[0]["labels"] else len(self.tests)
 
         def quoted(*values) -> str:
             return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)
@@ -90,7 +92,7 @@ def make_batches(tests: list[dict], folder: Path) -> list[Batch]:
     groups = defaultdict(list)
     for test in tests:
         key = test["name"]
-        if (is_pytest(test) or "batched" in test["labels"]) and "full" not in test["labels"]:
+        if (is_pytest(test) or "batched" in test["labels"]) and not {"full", "slow"} & test["labels"]:
             key = re.match(r"[^.]+[.][^.]+", key)[0]  # FOLDER.FILE or PROGRAM.SUITE
         groups[key, frozenset(test["labels"])].append(test)
     parts = [group[start:start + MAX_BATCH_CASES] for group in groups.values()

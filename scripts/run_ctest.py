@@ -3,7 +3,9 @@
 import argparse
 import json
 import os
+import random
 import re
+import shlex
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -14,17 +16,19 @@ from ctest_batches import run_tests
 HELP = """\
 levels:
   ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
-  ./test --integration   other servers, failovers and failing disks; linters; cache and store under ASan and TSan
+  ./test --integration   other servers and engines, mounts, backups, failing disks, the wheel under OpenViking;
+                         linters and sanitizers; randomized tests with a seed derived from the commit
   ./test --full          everything, at full length
 
 parts of --full:
   long                   the first two levels
   asan, tsan             the C++ tests of all levels under a sanitizer
-  extra                  tests labelled "full": clang, clang-tidy, fuzzers, the wheel, OpenViking, long searches
+  extra                  tests labelled "full": clang, clang-tidy, fuzzers, packages, further combinations
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
-  ./test '^store$'       tests with the label "store"
+  ./test store.          one group (a test program or a folder of tests/); builds only what that group needs
+  ./test store.reclaim   the tests of that group with "reclaim" in their name
   ./test upstream        OpenViking's own tests on both modules, and its real server on ours
   ./test fuse            `ragfs mount` under git, fsx, pjdfstest and others; needs root, /dev/fuse and cargo
   ./test arm64           the store, cache and coordination tests, cross-compiled and run under qemu-user
@@ -37,21 +41,24 @@ environment:
   CTEST_PARALLEL_LEVEL   number of parallel tests
   RAGFS_BUILD_JOBS       number of parallel compilers
   RAGFS_SKIP_INSTALL=1   install nothing
+  RAGFS_STRESS_SEED      the seed of randomized tests
 """
+MAX_SEED = 2**31 - 1
 
 
 @dataclass(frozen=True)
 class Stage:
-    """The tests of one CMake preset that have any of `labels`. `target` builds them."""
+    """The tests of one CMake preset that have any of `labels`. `targets` build them."""
 
     preset: str
     labels: tuple[str, ...]
-    target: str = "all"
+    targets: tuple[str, ...] = ("all",)
 
 
-QUICK = [Stage("debug", ("quick",))]
-INTEGRATION = [Stage("debug", ("integration",)), Stage("asan", ("core",), "core_tests"),
-               Stage("tsan", ("core",), "core_tests")]
+QUICK = [Stage("debug", ("quick",), ("quick_tests",))]
+INTEGRATION = [Stage("debug", ("integration", "seeded")),
+               Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
+               Stage("tsan", ("core",), ("core_tests",))]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
 PARTS = {
     "long": Stage("debug", ("quick", "integration")),
@@ -62,7 +69,7 @@ PARTS = {
 
 
 def parse_arguments(argv: list[str]) -> argparse.Namespace:
-    """Returns the options, with `stages` to run and the compiled `pattern`."""
+    """Returns the options, with `stages` to run and the `patterns` that select tests."""
     parser = argparse.ArgumentParser(prog="./test", description="Builds and runs the tests of RAGFS.", epilog=HELP,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", metavar="PART|PATTERN",
@@ -72,8 +79,10 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     level.add_argument("--full", action="store_true", help="run everything at full length")
     parser.add_argument("--list", action="store_true", help="print the names of the selected tests")
     options = parser.parse_intermixed_args(argv)
+    options.patterns = [word for word in options.words if word not in PARTS]
     try:
-        options.pattern = re.compile("|".join(word for word in options.words if word not in PARTS), re.IGNORECASE)
+        for pattern in options.patterns:
+            re.compile(pattern)
     except re.error as error:
         parser.error(f"PATTERN is not a regular expression: {error}")
     parts = [PARTS[word] for word in options.words if word in PARTS]
@@ -88,8 +97,28 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     return options
 
 
-def select_tests(build: Path, labels: tuple[str, ...], pattern: re.Pattern) -> list[dict]:
+def split_group(build: Path, pattern: str) -> tuple[str | None, str]:
+    """Splits "GROUP.REST". The group of any other pattern is None, as for "redis.*tls" and "redis.tls|valkey"."""
+    group, dot, rest = pattern.partition(".")
+    is_group = dot and group in (build / "tests" / "groups.txt").read_text().split(";")
+    has_alternative = "|" in re.sub(r"\([^()]*\)", "", rest)
+    if not is_group or has_alternative or rest.startswith(("*", "+", "?", "{")):
+        return None, pattern
+    return group, rest
+
+
+def needed_targets(build: Path, stage: Stage, patterns: list[str]) -> list[str]:
+    """Only a built program can list its cases, so a pattern without a group needs the whole stage."""
+    groups = {split_group(build, pattern)[0] for pattern in patterns}
+    if not groups or None in groups:
+        return list(stage.targets)
+    return sorted(f"{group}_tests" for group in groups)
+
+
+def select_tests(build: Path, labels: tuple[str, ...], patterns: list[str]) -> list[dict]:
     """Returns the name, labels, command and CTest properties of each matching test."""
+    parts = [split_group(build, pattern) for pattern in patterns]
+    pattern = re.compile("|".join(f"^{group}[.].*{rest}" if group else rest for group, rest in parts), re.IGNORECASE)
     listing = json.loads(subprocess.check_output(["ctest", "--show-only=json-v1"], cwd=build))
     selected = []
     for test in listing["tests"]:
@@ -100,38 +129,78 @@ def select_tests(build: Path, labels: tuple[str, ...], pattern: re.Pattern) -> l
     return selected
 
 
-def run_script(name: str, *arguments: str) -> None:
-    subprocess.run([f"scripts/{name}.sh", *arguments], check=True, stdout=sys.stderr)
+def run_script(name: str, *arguments: str, **variables: str) -> None:
+    subprocess.run([f"scripts/{name}.sh", *arguments], check=True, stdout=sys.stderr, env=os.environ | variables)
+
+
+def labels_of(tests: list[dict]) -> set[str]:
+    return {label for test in tests for label in test["labels"]}
+
+
+def install_tools(labels: set[str]) -> None:
+    run_script("install_packages", "integration", *labels & {"full"})
+    run_script("install_test_tools")
+    if "cargo" in labels:
+        run_script("install_test_tools", "cargo")
+
+
+def build_release(tests: list[dict]) -> None:
+    """Builds the optimized program and the wheel if tests need them, so that no compiler runs beside the tests."""
+    if "release" in labels_of(tests):
+        run_script("build", "release", "ragfs_programs")
+    wheel_test = next((test for test in tests if "wheel" in test["labels"]), None)
+    if wheel_test and "RAGFS_TEST_WHEEL_IS_BUILT" not in os.environ:
+        run_script("build_packages", "wheel", PYTHON=wheel_test["command"][0])
+        os.environ["RAGFS_TEST_WHEEL_IS_BUILT"] = "1"
 
 
 def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
-    """Builds the stage, installs what its selected tests need, and returns those tests."""
+    """Builds and installs what the selected tests of the stage need, and returns those tests."""
     build = Path("build", stage.preset)
-    run_script("build", stage.preset, stage.target)
-    tests = select_tests(build, stage.labels, options.pattern)
-    levels = {"integration", "full"} & {label for test in tests for label in test["labels"]}
-    if options.list or not levels or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
+    if options.patterns:
+        run_script("build", stage.preset, "build.ninja")  # only configures, which lists the groups
+    targets = needed_targets(build, stage, options.patterns)
+    run_script("build", stage.preset, *targets)
+    tests = select_tests(build, stage.labels, options.patterns)
+    if options.list:
         return tests
-    try:
-        run_script("install_packages", "integration", *levels)
-        run_script("install_test_tools")
-        if any("cargo" in test["labels"] for test in tests):
-            run_script("install_test_tools", "cargo")
-    except subprocess.CalledProcessError:
-        if not options.pattern.pattern:
-            raise
-        print("Continuing; the selected tests that need these tools will fail.", file=sys.stderr)
-    run_script("build", stage.preset, stage.target)  # the tools include the SDK of a plugin
-    return select_tests(build, stage.labels, options.pattern)
+    if labels_of(tests) & {"integration", "full"} and os.environ.get("RAGFS_SKIP_INSTALL") != "1":
+        try:
+            install_tools(labels_of(tests))
+        except subprocess.CalledProcessError:
+            if not options.patterns:
+                raise
+            print("Continuing; the selected tests that need these tools will fail.", file=sys.stderr)
+        run_script("build", stage.preset, *targets)  # the tools include the SDK of a plugin
+        tests = select_tests(build, stage.labels, options.patterns)
+    build_release(tests)
+    return tests
 
 
-def summarize(results: dict[str, str], allow_skips: bool) -> int:
+def seed_of_commit() -> int:
+    """Returns a seed from 1 to MAX_SEED, which is random outside a Git repository."""
+    commit = subprocess.run(["git", "rev-parse", "HEAD"], capture_output=True, text=True, check=False)
+    if commit.returncode != 0:
+        return random.randint(1, MAX_SEED)
+    return int(commit.stdout, 16) % MAX_SEED + 1
+
+
+def repeat_command(stage: Stage, name: str) -> str:
+    """Returns the shell command that runs one test again with the same build, length and seed."""
+    variables = [f"{key}={os.environ[key]}" for key in ("RAGFS_TEST_FULL", "RAGFS_STRESS_SEED") if key in os.environ]
+    part = [] if stage.preset == "debug" else [stage.preset]
+    return shlex.join([*variables, "./test", *part, f"{name}$"])
+
+
+def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: bool) -> int:
     """Prints the tests that did not pass and the summary line. Returns the exit code."""
     counts = {"passed": 0, "failed": 0, "skipped": 0}
     for name, result in results.items():
         if result != "passed":
             print(f"{result}: {name}")
         counts["failed" if result == "skipped" and not allow_skips else result] += 1
+    if repeat_commands:
+        print("To repeat a failure:", *repeat_commands, sep="\n  ")
     print(", ".join(f"{count} {result}" for result, count in counts.items() if count or result != "skipped"))
     return 1 if counts["failed"] else 0
 
@@ -140,9 +209,12 @@ def main() -> int:
     options = parse_arguments(sys.argv[1:])
     if options.full:
         os.environ["RAGFS_TEST_FULL"] = "1"
-    results = {}
+    results, repeat_commands = {}, []
     try:
         run_script("install_packages", "build", "python", "test")
+        if options.integration:
+            os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed_of_commit())
+            print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
         for stage in options.stages:
             tests = prepare(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
@@ -151,10 +223,12 @@ def main() -> int:
             elif tests:
                 stage_results = run_tests(Path("build", stage.preset), tests)
                 results |= {prefix + name: result for name, result in stage_results.items()}
+                repeat_commands += [repeat_command(stage, name) for name, result in stage_results.items()
+                                    if result == "failed"]
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
     if not results:
-        results[f"no test name or label matches '{options.pattern.pattern}'; see ./test --list ."] = "failed"
+        results[f"no test name or label matches '{' '.join(options.patterns)}'; see ./test --list ."] = "failed"
     if options.list:
         for name, result in results.items():
             if result == "listed":
@@ -162,7 +236,7 @@ def main() -> int:
             else:
                 print(f"failed: {name}", file=sys.stderr)
         return 1 if "failed" in results.values() else 0
-    return summarize(results, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
+    return summarize(results, repeat_commands, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401
 from redis_server import RedisServer
 from s3_servers import minio, moto  # noqa: F401 (fixtures)
 
-LABEL_MARKERS = ("cargo", "integration", "full", "serial", "tsan")
+LABEL_MARKERS = ("cargo", "integration", "full", "seeded", "serial", "slow", "smoke", "tsan", "wheel")
 # A plain ./test does not install these servers, but a developer's machine may have them.
 INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql"}
 

@@ -5,29 +5,40 @@
 
 # Needs root, a failover, or a server other than a single Redis.
 set(integration
-  "^(s3|sql)[.]"
   "^command_line[.].*(EnginesDoctorCommand|S3DoctorCommand|RunsOnMountedBackends|FullDiskFailsWrite)"
   "^backends[.].*(RealFullDisk|EnforcesHostPermissions)"
   "^contract[.].*/(s3fs|postgresql|mariadb)"
   "^contract[.](Mooncake|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
-  "^engines[.](Case|Near/|Mooncake[.]|MooncakeSsd|Yuanrong)"
   "^faults[.](DiskFaults|Ext4Faults|CaseB05|CaseD|CaseE1)"
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
 # Too slow for the first two levels.
-set(full "^(coherence|model)[.]Full/" "^mooncake_fence[.]" "^contract[.].*/(seaweedfs|s3fs_versioned)"
+set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
          "^contract[.](Mooncake|Yuanrong)/ProviderLoad" "^contract[.]Yuanrong/ProviderCapabilities"
          "^contract[.]RedisSentinelTls/Provider(Values|Capabilities|Load)"
          "^engines[.](YuanrongClusterCoherence|Near/YuanrongCoherence[.](HostIsKilled|WorkerIsFull))"
          "^engines[.]Near/MooncakeCoherence[.]SegmentOwnerIsKilledWithItsSsd"
-         "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing")
+         "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing"
+         "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4|Removed|Hung|Bad|FenceOut|HostIs|Keys|OwnQueued|Queued|Starts)"
+         "^mooncake_fence[.]MooncakeDiskReplacement[.]Drain")
 
 # Slow pytest cases that repeat a case of a lower level on a second server.
-set(full_variants "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb|[.]hosts_that_share_an_engine[.]yuanrong")
+set(full_variants "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb|[.]hosts_that_share_an_engine[.]yuanrong"
+                  "^upstream[.]real_server[.].*(uncached|localfs)")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
+
+# Quick cases that call seed_of_run(). ./test --integration repeats them with the seed of the commit. It does so for
+# the cases in `core` anyway.
+set(seeded "^backends[.]PathResolver[.]Agrees" "^fs[.]Line(Filter[.]NeverRules|Search[.]LiteralSearchAgrees)"
+           "^locks[.]PathLockTable[.]RandomBatches" "^providers[.]EngineArena[.]BlocksDoNot" "/BackendCoherence[.]"
+           "^faults[.]DiskCrash[.]KilledAtRandom" "^mirror[.]Mirroring[.]RacingWriters" "/RandomRestarts[.]"
+           "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)")
+
+# These start first, each in its own process. Otherwise they would run long after all others.
+set(slow "RandomizedCoherence" "^mooncake_fence[.]")
 
 # Must run alone, because it checks a latency bound, or because its mount namespace would keep the loop devices of other
 # tests mounted.
@@ -56,6 +67,7 @@ elseif(SANITIZE)
 endif()
 
 set(environment AWS_EC2_METADATA_DISABLED=true RAGFS_BUILD_DIR=${BUILD_DIR} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1)
+list(APPEND environment PYTHONDONTWRITEBYTECODE=)  # hundreds of interpreters import the same modules
 if(SANITIZE MATCHES "address")
   list(APPEND environment RAGFS_TEST_SANITIZER=asan UBSAN_OPTIONS=print_stacktrace=1
        ASAN_OPTIONS=detect_leaks=1:detect_stack_use_after_return=1:strict_string_checks=1)
@@ -66,7 +78,7 @@ endif()
 
 function(ragfs_set_labels name labels)
   if("full" IN_LIST labels)
-    list(REMOVE_ITEM labels integration core)
+    list(REMOVE_ITEM labels integration core seeded smoke)
   elseif(NOT "integration" IN_LIST labels)
     list(APPEND labels quick)
   endif()
@@ -88,16 +100,16 @@ foreach(program ${PROGRAMS})
       continue()
     endif()
     set(labels ${program})
-    foreach(label integration full serial core deployment batched)
+    if(program IN_LIST INTEGRATION_PROGRAMS)
+      list(APPEND labels integration)
+    endif()
+    foreach(label integration full serial core deployment batched seeded slow)
       foreach(pattern ${${label}})
         if(name MATCHES "${pattern}")
           list(APPEND labels ${label})
         endif()
       endforeach()
     endforeach()
-    if(name MATCHES "RandomizedCoherence")  # as one batch, they would run long after all others
-      list(REMOVE_ITEM labels batched)
-    endif()
     if(name MATCHES "${not_core}")
       list(REMOVE_ITEM labels core)
     endif()
@@ -105,16 +117,30 @@ foreach(program ${PROGRAMS})
   endforeach()
 endforeach()
 
-# Registers one pytest case; conftest.py writes the calls. Sanitizer builds get only the cases written for them,
+function(ragfs_add_pytest name node_id labels)
+  add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
+  set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
+  ragfs_set_labels(${name} "${labels}")
+endfunction()
+
+# Registers one pytest case; conftest.py writes the calls. Sanitizer builds get only the cases marked for them,
 # because an ordinary interpreter cannot load an instrumented module.
 function(ragfs_pytest name node_id labels)
-  if(NOT SANITIZE OR (SANITIZE STREQUAL "thread" AND "tsan" IN_LIST labels))
-    add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
-    set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
-    if(name MATCHES "${full_variants}")
+  if(SANITIZE STREQUAL "thread" AND NOT "tsan" IN_LIST labels)
+    return()
+  endif()
+  if(SANITIZE MATCHES "address" AND NOT "smoke" IN_LIST labels)
+    return()
+  endif()
+  foreach(pattern ${full_variants})
+    if(name MATCHES "${pattern}")
       list(APPEND labels full)
     endif()
-    ragfs_set_labels(${name} "${labels}")
+  endforeach()
+  ragfs_add_pytest(${name} "${node_id}" "${labels}")
+  if(NOT SANITIZE AND "smoke" IN_LIST labels)
+    list(TRANSFORM environment REPLACE "^RAGFS_BUILD_DIR=.*" "RAGFS_BUILD_DIR=build/release")
+    ragfs_add_pytest(${name}.release "${node_id}" "${labels};integration;release")
   endif()
 endfunction()
 include(${BUILD_DIR}/tests/pytest_cases.cmake OPTIONAL)

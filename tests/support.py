@@ -161,6 +161,7 @@ def build_package(kind: str, folder: Path) -> Path:
     """Builds the package "deb", "wheel" or "3.N" (the wheel for that Python), and returns a copy of it in `folder`."""
     minor = kind.partition(".")[2] or sys.version_info.minor
     with build_lock("packages"):
-        run([ROOT / "scripts/build_packages.sh", kind], env={"PYTHON": sys.executable}, timeout=None)
+        if kind != "wheel" or "RAGFS_TEST_WHEEL_IS_BUILT" not in os.environ:  # ./test sets it
+            run([ROOT / "scripts/build_packages.sh", kind], env={"PYTHON": sys.executable}, timeout=None)
         [package] = (ROOT / "build/packages").glob("*.deb" if kind == "deb" else f"*-cp3{minor}-*.whl")
         return Path(shutil.copy(package, folder))

@@ -33,7 +33,8 @@ def test_page(page, tmp_path):
     follow_after_setup(page, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
 
 
-@pytest.mark.full
+@pytest.mark.integration
+@pytest.mark.slow
 def test_openviking_page(tmp_path):
     environment = Environment(tmp_path / "venv")
     environment.install()

@@ -1,4 +1,4 @@
-"""Fixtures for `ragfs mount`. A test that mounts needs /dev/fuse, and must have the marker `full`."""
+"""Fixtures for `ragfs mount`. A test that mounts needs /dev/fuse, and must have the marker `integration`."""
 
 import contextlib
 import itertools

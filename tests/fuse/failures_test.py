@@ -19,7 +19,7 @@ from recording_proxy import RecordingProxy
 from s3_servers import minio_process
 from support import reserved_port, run, wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 
 
 @pytest.fixture

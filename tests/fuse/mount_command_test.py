@@ -18,7 +18,7 @@ from hosts import Host
 from support import BUILD, run, wait_until
 
 # A mount namespace of a parallel test would hold a copy of the mount, which keeps it alive after umount.
-pytestmark = [pytest.mark.full, pytest.mark.serial]
+pytestmark = [pytest.mark.integration, pytest.mark.serial]
 
 NOBODY = 65534
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]

@@ -8,7 +8,7 @@ import pytest
 
 from support import wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 
 
 @pytest.fixture

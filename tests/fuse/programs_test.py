@@ -7,7 +7,7 @@ import pytest
 
 from support import FULL, run
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.integration
 
 GIT_ENVIRONMENT = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_NOSYSTEM": "1"}
 

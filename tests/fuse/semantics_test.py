@@ -15,7 +15,7 @@ import pytest
 
 from support import rounds_until, run, wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 
 LARGE_BYTES = 3 << 20  # not pinned in memory
 all_backends = pytest.mark.parametrize("root", ["s3", "sqlite", "local"], indirect=True)

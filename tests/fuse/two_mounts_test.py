@@ -18,7 +18,7 @@ from nodes import wait_for
 from support import FULL, stress_seed
 from workload import FILES, Workload
 
-pytestmark = [pytest.mark.full, pytest.mark.serial]
+pytestmark = [pytest.mark.integration, pytest.mark.serial]
 
 MUTATIONS = 2000 if FULL else 80  # of each mount
 

@@ -3,8 +3,12 @@
 import concurrent.futures
 import json
 
+import pytest
+
 from ragfs_server import Server, slow_search
 from support import overwrite_unnoticed, wait_until
+
+pytestmark = pytest.mark.smoke
 
 
 def create_files(server):

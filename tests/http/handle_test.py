@@ -3,8 +3,12 @@
 import concurrent.futures
 import threading
 
+import pytest
+
 from ragfs_server import Server
 from support import rounds_until, wait_until
+
+pytestmark = pytest.mark.smoke
 
 # Every call on a handle except close, as (method, URL after the handle ID, body).
 CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("POST", "/seek?offset=0", None),

@@ -55,6 +55,8 @@ def mutated(random_source):
     return bytes(data)
 
 
+@pytest.mark.smoke
+@pytest.mark.seeded
 def test_malformed_requests():
     """Each request gets a response or a closed connection. The server neither crashes nor leaks."""
     count = 10_000 if FULL else 4_000
@@ -205,6 +207,7 @@ def test_streams_take_bounded_memory():
         assert not (server.data / "second").exists()
 
 
+@pytest.mark.smoke
 def test_download_is_truncated_if_the_file_changes(server):
     server.succeed("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
     with server.socket() as sock:
@@ -262,6 +265,7 @@ def test_sigterm_under_load():
             assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor rejected"
 
 
+@pytest.mark.smoke
 def test_sigterm_cancels_a_search_without_matches():
     with Server("drain_timeout_ms: 100") as server, slow_search(server) as search, server.socket() as sock:
         body = json.dumps({**search, "stream": True}).encode()

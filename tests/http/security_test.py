@@ -5,8 +5,12 @@ import random
 import subprocess
 import time
 
+import pytest
+
 from ragfs_server import HOST, Server, read_all
 from support import wait_until
+
+pytestmark = pytest.mark.smoke
 
 TOKENS = """# test tokens
 admin-token-0123456789 scopes=read,write,admin,metrics

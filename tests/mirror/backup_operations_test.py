@@ -45,7 +45,7 @@ def test_verify_reports_and_repairs(tmp_path, config):
     assert 'no backup named "other"' in ragfs(*verify, "other", code=3).stderr
 
 
-@pytest.mark.full
+@pytest.mark.integration
 def test_mirroring_resumes_after_a_restore(tmp_path, config):
     ragfs(*config, "backup", "verify", "--repair")
     shutil.rmtree(tmp_path / "data")

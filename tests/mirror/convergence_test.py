@@ -6,15 +6,15 @@ from hosts import Host
 from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
 from support import stress_seed, wait_until
 
+pytestmark = pytest.mark.integration
+
 PAIRS = ("local-s3", "s3-local", "encrypted_local-encrypted_s3", "encrypted_s3-encrypted_local")
 MUTATIONS = 30
 PERIODIC = {"backup_compare_ms": 1000}
 
 
-def on_pairs(*names: str, integration: str = ""):
-    marked = [pytest.param(name, marks=pytest.mark.integration if name == integration else pytest.mark.full)
-              for name in names]
-    return pytest.mark.parametrize("pair", marked, indirect=True)
+def on_pairs(*names: str):
+    return pytest.mark.parametrize("pair", names, indirect=True)
 
 
 @pytest.fixture
@@ -46,14 +46,14 @@ def test_normal_exit_loses_nothing(pair, start, seed):
     assert_converges(*pair)
 
 
-@on_pairs(*PAIRS, integration="encrypted_local-encrypted_s3")
+@on_pairs(*PAIRS)
 def test_kill(pair, start, seed):
     kill_while_writing(filled(start(*pair), seed), pair, seed + 1)
     start(*pair).wait_until_copied()
     assert_converges(*pair)
 
 
-@on_pairs(*PAIRS, integration="local-s3")
+@on_pairs(*PAIRS)
 def test_outage_of_the_backup(pair, start, seed):
     process = filled(start(*pair), seed)
     with pair[1].outage():

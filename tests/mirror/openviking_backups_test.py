@@ -13,7 +13,7 @@ from real_server_test import GUIDE, PAGES, file_with, files_below
 from roots import ragfs_json
 from s3_servers import KEY, SECRET
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("pair", ["local-s3", "encrypted_local-encrypted_local"], indirect=True)
@@ -47,11 +47,13 @@ def test_takeover_from_upstream_and_return(pair, start):
     assert_converges(*pair, meanwhile=wake_upstream)
 
 
+@pytest.mark.slow
+@pytest.mark.wheel
 def test_new_server_reads_the_backup_alone(tmp_path, minio):
     in_s3 = s3_storage(minio, KEY, SECRET)
     items = [{"name": "offsite", "backend": "s3", "params": in_s3["agfs"]["s3"]}, {"name": "near", "backend": "local"}]
     environment = Environment(tmp_path / "venv")
-    environment.install()
+    environment.install_wheel()
     with FakeModels() as models:
         settings = {**models.settings(), "storage": {"agfs": {"backups": {"items": items}}}}
         with Server(environment, tmp_path / "first", settings) as server:

@@ -7,7 +7,7 @@ import pytest
 from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
 from support import stress_seed, wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.integration
 both_directions = pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
 
 

@@ -60,6 +60,7 @@ def test_the_oracle_rejects_lost_and_repeated_writes():
     assert not accepts({}, "write_if a applied", "remove_if b applied")
 
 
+@pytest.mark.seeded
 def test_local_directory(stack, tmp_path):
     check_races(stack, {"type": "localfs", "local_dir": str(tmp_path), "durability": "none"})
 

@@ -17,6 +17,7 @@ def write_then_read(root: Path, first: dict, second: dict) -> None:
         assert path.is_dir() or path.read_bytes().startswith(b"OVE1"), f"{path} is not encrypted"
 
 
+@pytest.mark.seeded
 def test_encrypted_files_open_with_and_without_cache(tmp_path):
     write_then_read(tmp_path, {"config": EMBEDDED}, {})
 

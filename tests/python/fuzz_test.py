@@ -3,8 +3,8 @@
 Calls come in rounds that start on empty mounts. If a permitted difference leaves a client in another state than
 upstream's, the rest of its round is skipped.
 
-The seeds are fixed, because most new seeds find a few more differences, such as the error for a call that is invalid in
-two ways. Set RAGFS_STRESS_SEED to try one. Review what it finds, and add harmless differences to fuzz_allowed.json.
+CI takes a new seed for each commit, so a failure may be older than that commit. Fix the difference, or add it to
+fuzz_allowed.json if it is harmless, such as the error for a call that is invalid in two ways.
 """
 
 import json
@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from support import FULL, run
+from support import FULL, run, stress_seed
 from workers import EMBEDDED, HERE, NO_CACHE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
@@ -57,13 +57,13 @@ def is_allowed(rules: list[dict], call: dict, actual: dict, has_moved: bool) -> 
                for rule in rules if "needs" not in rule or conditions[rule["needs"]])
 
 
-@pytest.mark.parametrize("config, locks, full_seed", [
-    pytest.param(NO_CACHE, "memory", 679542526, id="no_cache", marks=pytest.mark.full),
-    pytest.param(EMBEDDED, "memory", 508894049, id="embedded_cache"),
-    pytest.param(EMBEDDED, "filesystem", 1460394955, id="default_locks")])
-def test_random_calls(config, locks, full_seed, upstream_module, tmp_path):
+@pytest.mark.parametrize("config, locks", [
+    pytest.param(NO_CACHE, "memory", id="no_cache", marks=pytest.mark.full),
+    pytest.param(EMBEDDED, "memory", id="embedded_cache"),
+    pytest.param(EMBEDDED, "filesystem", id="default_locks")])
+def test_random_calls(config, locks, upstream_module, tmp_path):
     rules = [rule for rule in json.loads((HERE / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks]
-    seed = int(os.environ.get("RAGFS_STRESS_SEED") or (full_seed if FULL else 13))
+    seed = stress_seed(13)
     actual = run_calls(tmp_path / "ours", seed, locks, OURS, config)
     expected = run_calls(tmp_path / "upstream", seed, locks, upstream_module)
     assert len(actual) == len(expected) == CALLS

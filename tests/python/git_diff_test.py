@@ -90,6 +90,7 @@ def test_missing_final_newline_and_output_limit():
         text, f"AGFSResourceExhaustedError: snapshot diff output size limit exceeded ({len(text) - 1} bytes)"]
 
 
+@pytest.mark.seeded
 def test_large_texts_are_compared_in_parts():
     lines = [f"line {i}\n" for i in range(20_000)]
     moved = [lines[9000], *lines[:9000], *(f"new {i}\n" for i in range(5000)), *lines[9001:-1]]
@@ -100,6 +101,7 @@ def test_large_texts_are_compared_in_parts():
     assert changed_lines(results[0]) == 5003
 
 
+@pytest.mark.seeded
 def test_timeout_gives_a_longer_but_correct_diff():
     rng = random.Random(stress_seed(3))
     before, after = ("".join(f"{rng.randrange(400)}\n" for _ in range(50_000)) for _ in range(2))

@@ -14,7 +14,7 @@ import pytest
 
 from engine_servers import mooncake
 from fake_models import FakeModels
-from openviking_environment import Environment, site_packages
+from openviking_environment import Environment
 from openviking_server import Server
 from support import ROOT, build_package, run
 from workers import OURS
@@ -50,7 +50,9 @@ def check_licences_and_record(wheel: Path) -> None:
         assert record[name] == "sha256=" + base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
 
 
-@pytest.mark.full
+@pytest.mark.integration
+@pytest.mark.slow
+@pytest.mark.wheel
 def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tmp_path):
     wheel = build_package("wheel", tmp_path)
     assert not list(ROOT.glob("build/wheel/*/CMakeFiles/ragfs_cache.dir")), "pip compiled the libraries again"
@@ -64,8 +66,7 @@ def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tm
     pip = [environment.python, "-I", "-m", "pip", "--disable-pip-version-check"]
     note = "viking://resources/note.md"
     with FakeModels() as models, Server(environment, tmp_path / "server", models.settings()) as server:
-        run([*pip, "install", "--no-index", wheel])
-        environment.module = next(site_packages(environment.folder).glob("ragfs_python*.so")).resolve()
+        environment.install_wheel()
         (server.folder / "ov.conf").write_text(json.dumps(server.settings))  # for doctor, before the first start
         doctor = [programs / "ragfs", "doctor", "--config", server.folder / "ov.conf"]
         assert re.search(rf"will load RAGFS \S+ from {re.escape(str(environment.module))}\n", run(doctor))
@@ -83,7 +84,9 @@ def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tm
         assert "module=ragfs-python/" not in server.log()
 
 
-@pytest.mark.full
+@pytest.mark.integration
+@pytest.mark.slow
+@pytest.mark.wheel
 def test_module_and_program_of_the_wheel_use_mooncake(tmp_path):
     programs = tmp_path / "venv" / "bin"
     run([sys.executable, "-I", "-m", "venv", programs.parent])

@@ -1,10 +1,13 @@
 """Checks with a small CTest project that ./test selects and counts tests correctly."""
 
+import os
+import shlex
 import sys
+from unittest import mock
 
 import pytest
 
-from support import BUILD, ROOT
+from support import BUILD, ROOT, run
 
 sys.path.append(str(ROOT / "scripts"))
 import run_ctest
@@ -21,19 +24,41 @@ def build(tmp_path):
         set_tests_properties(a.Passes a.Fails a.Crashes a.IsNotBuilt PROPERTIES LABELS quick)
         set_tests_properties(b.Skips PROPERTIES LABELS "integration;disk" SKIP_REGULAR_EXPRESSION SKIPPED)
     """)
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests" / "groups.txt").write_text("a;b")
     return tmp_path
+
+
+@pytest.fixture
+def run_wrapper(build, monkeypatch, capfd):
+    """A function that runs ./test on `build` without compiling, and returns the exit code and the lines of output."""
+    (build / "build").mkdir()
+    for preset in ("debug", "asan", "tsan"):
+        (build / "build" / preset).symlink_to(build)
+    monkeypatch.chdir(build)
+    monkeypatch.setattr(run_ctest, "run_script", lambda *_: None)
+
+    def run_with(*argv, **variables):
+        monkeypatch.setattr(sys, "argv", ["test", *argv])
+        with mock.patch.dict(os.environ, {"PATH": os.environ["PATH"], **variables}, clear=True):
+            return run_ctest.main(), capfd.readouterr().out.splitlines()
+
+    return run_with
 
 
 def select(build, *argv):
     options = run_ctest.parse_arguments(list(argv))
-    return run_ctest.select_tests(build, options.stages[0].labels, options.pattern)
+    return run_ctest.select_tests(build, options.stages[0].labels, options.patterns)
 
 
 @pytest.mark.parametrize("argv, names", [
     ([], ["a.Passes", "a.Fails", "a.Crashes", "a.IsNotBuilt"]),
     (["--integration"], ["b.Skips"]),
     (["passes|^disk$"], ["a.Passes", "b.Skips"]),
-], ids=["default", "integration", "name_or_label"])
+    (["b."], ["b.Skips"]),
+    (["a.(fail|built)"], ["a.Fails", "a.IsNotBuilt"]),
+    (["a.fails|skips"], ["a.Fails", "b.Skips"]),
+], ids=["default", "integration", "name_or_label", "group", "within_group", "beyond_group"])
 def test_selection(build, argv, names):
     assert [test["name"] for test in select(build, *argv)] == names
 
@@ -44,15 +69,44 @@ def test_selection(build, argv, names):
     ("passes|skips", "true", "1 passed, 1 failed", 1),
     ("nothing", "", "0 passed, 1 failed", 1),
 ], ids=["failures", "skip", "skip_in_ci", "no_match"])
-def test_closing_line(build, monkeypatch, capfd, pattern, ci, line, code):
-    (build / "build").mkdir()
-    (build / "build" / "debug").symlink_to(build)
-    monkeypatch.chdir(build)
-    monkeypatch.setenv("CI", ci)
-    monkeypatch.setattr(sys, "argv", ["test", pattern])
-    monkeypatch.setattr(run_ctest, "run_script", lambda *_: None)
-    assert run_ctest.main() == code
-    assert capfd.readouterr().out.splitlines()[-1] == line
+def test_closing_line(run_wrapper, pattern, ci, line, code):
+    actual_code, lines = run_wrapper(pattern, CI=ci)
+    assert (actual_code, lines[-1]) == (code, line)
+
+
+def test_only_the_selected_groups_are_built(build):
+    def targets(*patterns):
+        return run_ctest.needed_targets(build, run_ctest.ALL_LEVELS[0], patterns)
+
+    assert targets("b.", "a.(x|y)") == ["a_tests", "b_tests"]
+    for ungrouped in ("a", "a.*x", "a.x|y", "c.x"):
+        assert targets("b.", ungrouped) == ["all"]
+
+
+def test_integration_seed_follows_the_commit_and_can_be_repeated(build, run_wrapper):
+    (build / "CTestTestfile.cmake").write_text("""
+        add_test(a.Random sh -c [[echo "seed $RAGFS_STRESS_SEED"; false]])
+        set_tests_properties(a.Random PROPERTIES LABELS "quick;seeded")
+    """)
+
+    def seed_of(*argv, **variables) -> str:
+        [line] = [line for line in run_wrapper(*argv, **variables)[1] if line.startswith("seed ")]
+        return line.removeprefix("seed ")
+
+    def commit() -> None:
+        run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--allow-empty", "-mtest"],
+            env={"GIT_CONFIG_GLOBAL": "/dev/null"})
+
+    run(["git", "init"])
+    commit()
+    first = seed_of("--integration")
+    assert seed_of("--integration") == first
+    assignment, program, *arguments = shlex.split(run_wrapper("--integration")[1][-2])
+    assert (assignment, program) == (f"RAGFS_STRESS_SEED={first}", "./test")
+    commit()
+    assert seed_of("--integration") != first
+    assert seed_of(*arguments, RAGFS_STRESS_SEED=first) == first
+    assert seed_of() == ""
 
 
 @pytest.mark.parametrize("second, expected", [

@@ -9,7 +9,7 @@ from openviking_environment import Environment, site_packages
 from openviking_server import Server
 from workers import EMBEDDED
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 
 ROUNDS = 30
 FOLDER = "viking://resources/watched"
@@ -30,7 +30,7 @@ asyncio.to_thread = observed
 
 def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
     environment = Environment(tmp_path / "venv")
-    environment.install()
+    environment.install_wheel()
     (site_packages(environment.folder) / "observer.py").write_text(OBSERVER)
     (site_packages(environment.folder) / "observer.pth").write_text("import observer\n")
     calls, note = tmp_path / "calls", f"{FOLDER}/note.md"

@@ -10,7 +10,7 @@ import tempfile
 import venv
 from pathlib import Path
 
-from support import BUILD, ROOT, build_lock, run
+from support import BUILD, ROOT, build_lock, build_package, run
 
 VERSION = "0.5.2"
 SOURCE_SHA256 = "64d04c075ae13fade4680667a14c93f5cedd732b260bc2e228b216cc6f6a28f5"
@@ -80,6 +80,12 @@ class Environment:
         with build_lock("openviking-install"):  # CMake writes a manifest into the build directory
             run(["cmake", "--install", BUILD, "--component", "python", "--prefix", packages])
         self.module = next(packages.glob("ragfs_python*.so")).resolve()
+
+    def install_wheel(self) -> None:
+        """Installs the release wheel with pip. The test needs the marker `wheel`."""
+        wheel = build_package("wheel", self.folder)
+        run([self.python, "-I", "-m", "pip", "--disable-pip-version-check", "install", "--no-index", wheel])
+        self.module = next(site_packages(self.folder).glob("ragfs_python*.so")).resolve()
 
     def expose_bundled_module(self) -> None:
         """Makes `import ragfs_python` find upstream's module. Some of upstream's tests import it by that name."""

@@ -12,7 +12,7 @@ from openviking_server import TIMEOUT_S, Api, Server, s3_storage
 from s3_servers import KEY, SECRET
 from workers import EMBEDDED, NO_CACHE
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 
 LOCK_EXPIRE_S = 30  # OpenViking's default
 GUIDE, LATE = "viking://resources/guide", "viking://resources/late"
@@ -154,7 +154,7 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
     mode = "provider=embedded consistency=host" if cache == "cached" else "provider=none consistency=uncached"
     announcement = f"mount=/local backend={backend} {mode}"
     environment = Environment(tmp_path / "venv")
-    environment.install()
+    environment.install_wheel()
     with FakeModels() as models, Server(environment, tmp_path / "server", {**models.settings(), "storage": storage},
                                         ragfs_config=EMBEDDED if cache == "cached" else NO_CACHE) as server:
         server.start()
