@@ -306,9 +306,10 @@ void HostChannel::monitor(HostSession& session, const std::vector<std::string>& 
     closing = closing_;
     restarting = restart_requested_;
   }
-  if (closing) return;
   {
     const MutexLock lock(mutex_);
+    // close() may have ended the session since the last check. It gives the host time to exit, so do not kill it.
+    if (closing_) return;
     session_.reset();
     last_failure_ = Error{ErrorCode::unavailable, "the engine host exited"};
   }
