@@ -5,6 +5,12 @@ if(NOT DEFINED CMAKE_UNITY_BUILD)
   set(CMAKE_UNITY_BUILD ON)
 endif()
 
+# Nearly every library includes these headers, so a change to one of them rebuilds everything anyway.
+# clang does not precompile them, because tests/tidy uses its build to find missing #includes.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  set(ragfs_common_headers [["ragfs/base/hash.h"]] [["ragfs/base/sync.h"]] [["ragfs/config.h"]] [["ragfs/file_system.h"]])
+endif()
+
 # A profile is an optimization level and a precompiled header built at that level.
 # Build types other than Release and Debug keep their own level.
 function(ragfs_define_profile name)
@@ -17,9 +23,7 @@ function(ragfs_define_profile name)
   target_precompile_headers(${target} PRIVATE
     <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <expected> <filesystem> <fstream>
     <functional> <map> <memory> <mutex> <optional> <set> <shared_mutex> <span> <string> <thread> <unordered_map>
-    <vector> <fmt/format.h>
-    # Nearly every library includes these, so a change to one of them rebuilds everything anyway.
-    [["ragfs/base/hash.h"]] [["ragfs/base/sync.h"]] [["ragfs/config.h"]] [["ragfs/file_system.h"]] ${ARG_HEADERS})
+    <vector> <fmt/format.h> ${ragfs_common_headers} ${ARG_HEADERS})
 endfunction()
 
 function(ragfs_use_profile target name)

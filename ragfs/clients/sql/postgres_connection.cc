@@ -39,7 +39,7 @@ ErrorCode postgres_error_code(std::string_view state) {
   return ErrorCode::io;
 }
 
-std::string trimmed(const char* text) {
+std::string one_line(const char* text) {
   std::string line = text == nullptr ? "" : text;
   while (line.ends_with('\n')) line.pop_back();
   std::ranges::replace_if(line, [](char c) { return c == '\n' || c == '\t'; }, ' ');
@@ -156,7 +156,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   }
   if (state == PGRES_POLLING_FAILED) {
     // libpq provides no SQLSTATE for a failed connection attempt, so the error is classified by its text.
-    const std::string why = trimmed(PQerrorMessage(connection.get()));
+    const std::string why = one_line(PQerrorMessage(connection.get()));
     const bool denied = why.contains("authentication") || why.contains("role \"");
     const bool absent =
         why.contains("does not exist") || why.contains("no such database");  // the second is PgBouncer's
@@ -185,17 +185,17 @@ Error PostgresConnection::error(const PGresult* result) const {
   const char* state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
   const char* message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
   const ErrorCode code = state == nullptr ? ErrorCode::network : postgres_error_code(state);
-  return {code, fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message)};
+  return {code, fmt::format("{}: {}", name_, message == nullptr ? one_line(PQresultErrorMessage(result)) : message)};
 }
 
 Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, Deadline deadline) {
-  if (!usable_ || !sent) return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+  if (!usable_ || !sent) return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
   Reply last;
   for (;;) {
     while (PQisBusy(connection_.get())) {
       // The connection is non-blocking, so part of the query may still be buffered. PQflush() then returns 1.
       const int unsent = PQflush(connection_.get());
-      if (unsent < 0) return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+      if (unsent < 0) return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
       if (!PQisBusy(connection_.get())) break;  // PQflush() also reads
       const short events = unsent == 0 ? POLLIN : POLLIN | POLLOUT;
       if (!wait_for_socket(PQsocket(connection_.get()), events, stall_deadline(stall_timeout_ms_, deadline))) {
@@ -203,7 +203,7 @@ Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, De
         return std::unexpected(stall_error(name_, deadline));
       }
       if (PQconsumeInput(connection_.get()) == 0) {
-        return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+        return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
       }
     }
     Reply next(PQgetResult(connection_.get()));
