@@ -12,6 +12,15 @@ set(integration
   "^faults[.](DiskFaults|Ext4Faults|CaseB05|CaseD|CaseE1)"
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
+# Cases of either kind that need nothing special, but repeat a quick case with other settings or at a larger size.
+set(integration_variants
+  "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Capabilities|Faults|Load)"
+  "^recovery[.]Settings/TwoProcesses.*/(first|both)_" "^redis[.]Near/RedisCoherence.*/WithoutNearTier"
+  "^store[.]MemoryTier[.](ResidentMemoryStaysInBudgetWith|MillionsOfPuts)"
+  "^operations[.]bounded_memory[.]walks" "^packaging[.]engines_build"
+  "^python[.]long_lived[.]process[.]flat_memory" "^python[.]upstream_bugs[.][a-z]+[.]s[013]_"
+  "^safety[.]fork[.].*([.]sqlite_memory-|-uncached$)" "^safety[.]path_locks[.].*[.-](redis|sqlite|uncached)$")
+
 # Too slow for the first two levels.
 set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
@@ -66,7 +75,7 @@ elseif(SANITIZE)
   set(unsupported "YuanrongInProcess")
 endif()
 
-set(environment AWS_EC2_METADATA_DISABLED=true RAGFS_BUILD_DIR=${BUILD_DIR} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1)
+set(environment AWS_EC2_METADATA_DISABLED=true PYTEST_DISABLE_PLUGIN_AUTOLOAD=1)
 list(APPEND environment PYTHONDONTWRITEBYTECODE=)  # hundreds of interpreters import the same modules
 if(SANITIZE MATCHES "address")
   list(APPEND environment RAGFS_TEST_SANITIZER=asan UBSAN_OPTIONS=print_stacktrace=1
@@ -76,71 +85,89 @@ elseif(SANITIZE STREQUAL "thread")
        "TSAN_OPTIONS=second_deadlock_stack=1:suppressions='${SOURCE_DIR}/tests/tsan_suppressions.txt'")
 endif()
 
-function(ragfs_set_labels name labels)
+# Sanitizer builds get only the pytest cases that are marked for them, because an ordinary interpreter cannot load an
+# instrumented module.
+if(SANITIZE MATCHES "address")
+  set(required_marker smoke)
+elseif(SANITIZE)
+  set(required_marker tsan)
+endif()
+
+# The code below collects the labels of each case in the variable labels_NAME.
+
+# Adds `label` to each case in the list `cases` whose name matches a pattern in the list `patterns`.
+macro(ragfs_label cases patterns label)
+  foreach(pattern ${${patterns}})
+    set(matches ${${cases}})
+    list(FILTER matches INCLUDE REGEX "${pattern}")
+    foreach(name ${matches})
+      list(APPEND labels_${name} ${label})
+    endforeach()
+  endforeach()
+endmacro()
+
+# conftest.py writes a call for each pytest case.
+function(ragfs_pytest name node_id labels)
+  if(NOT required_marker OR required_marker IN_LIST labels)
+    set_property(GLOBAL APPEND PROPERTY pytest_cases ${name})
+    set(labels_${name} ${labels} PARENT_SCOPE)
+    set(node_id_${name} "${node_id}" PARENT_SCOPE)
+  endif()
+endfunction()
+
+function(ragfs_set_properties name labels build_dir)
   if("full" IN_LIST labels)
     list(REMOVE_ITEM labels integration core seeded smoke)
   elseif(NOT "integration" IN_LIST labels)
     list(APPEND labels quick)
   endif()
+  if("not_core" IN_LIST labels)
+    list(REMOVE_ITEM labels core not_core)
+  endif()
   set(timeout_s 600)
   if("full" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
     set(timeout_s 14400)
   endif()
-  set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment}" TIMEOUT ${timeout_s}
-                       WORKING_DIRECTORY ${SOURCE_DIR})
+  set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment};RAGFS_BUILD_DIR=${build_dir}"
+                       TIMEOUT ${timeout_s} WORKING_DIRECTORY ${SOURCE_DIR})
   if("serial" IN_LIST labels)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
   endif()
 endfunction()
 
+function(ragfs_add_pytest name node_id labels build_dir)
+  add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
+  set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
+  ragfs_set_properties(${name} "${labels}" ${build_dir})
+endfunction()
+
 foreach(program ${PROGRAMS})
-  foreach(name ${${program}_test_TESTS})
-    if(SANITIZE AND name MATCHES "${unsupported}")
+  set(cases ${${program}_test_TESTS})
+  foreach(label integration full serial core not_core deployment batched seeded slow unsupported)
+    ragfs_label(cases ${label} ${label})
+  endforeach()
+  ragfs_label(cases integration_variants integration)
+  set(common_labels ${program})
+  if(program IN_LIST INTEGRATION_PROGRAMS)
+    list(APPEND common_labels integration)
+  endif()
+  foreach(name ${cases})
+    if("unsupported" IN_LIST labels_${name})
       set_tests_properties(${name} PROPERTIES DISABLED ON)
-      continue()
+    else()
+      list(APPEND labels_${name} ${common_labels})
+      ragfs_set_properties(${name} "${labels_${name}}" ${BUILD_DIR})
     endif()
-    set(labels ${program})
-    if(program IN_LIST INTEGRATION_PROGRAMS)
-      list(APPEND labels integration)
-    endif()
-    foreach(label integration full serial core deployment batched seeded slow)
-      foreach(pattern ${${label}})
-        if(name MATCHES "${pattern}")
-          list(APPEND labels ${label})
-        endif()
-      endforeach()
-    endforeach()
-    if(name MATCHES "${not_core}")
-      list(REMOVE_ITEM labels core)
-    endif()
-    ragfs_set_labels(${name} "${labels}")
   endforeach()
 endforeach()
 
-function(ragfs_add_pytest name node_id labels)
-  add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
-  set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
-  ragfs_set_labels(${name} "${labels}")
-endfunction()
-
-# Registers one pytest case; conftest.py writes the calls. Sanitizer builds get only the cases marked for them,
-# because an ordinary interpreter cannot load an instrumented module.
-function(ragfs_pytest name node_id labels)
-  if(SANITIZE STREQUAL "thread" AND NOT "tsan" IN_LIST labels)
-    return()
-  endif()
-  if(SANITIZE MATCHES "address" AND NOT "smoke" IN_LIST labels)
-    return()
-  endif()
-  foreach(pattern ${full_variants})
-    if(name MATCHES "${pattern}")
-      list(APPEND labels full)
-    endif()
-  endforeach()
-  ragfs_add_pytest(${name} "${node_id}" "${labels}")
-  if(NOT SANITIZE AND "smoke" IN_LIST labels)
-    list(TRANSFORM environment REPLACE "^RAGFS_BUILD_DIR=.*" "RAGFS_BUILD_DIR=build/release")
-    ragfs_add_pytest(${name}.release "${node_id}" "${labels};integration;release")
-  endif()
-endfunction()
 include(${BUILD_DIR}/tests/pytest_cases.cmake OPTIONAL)
+get_property(cases GLOBAL PROPERTY pytest_cases)
+ragfs_label(cases integration_variants integration)
+ragfs_label(cases full_variants full)
+foreach(name ${cases})
+  ragfs_add_pytest(${name} "${node_id_${name}}" "${labels_${name}}" ${BUILD_DIR})
+  if(NOT SANITIZE AND "smoke" IN_LIST labels_${name})
+    ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};integration;release" build/release)
+  endif()
+endforeach()

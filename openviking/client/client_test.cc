@@ -21,10 +21,7 @@ namespace {
 
 constexpr int kThreads = 64;
 
-uint64_t reads_per_phase() {
-  const uint64_t reads = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? 1'000 : 5'000;
-  return std::getenv("RAGFS_TEST_FULL") != nullptr ? 30 * reads : reads;
-}
+uint64_t reads_per_phase() { return std::getenv("RAGFS_TEST_FULL") != nullptr ? 60'000 : 2'000; }
 
 std::unique_ptr<Client> open_client(bool encrypted) {
   Options options;

@@ -22,6 +22,8 @@ class HookedFixture : public CacheFixture {
     auto memory = as_file_system(MemBackend::open({}));
     ASSERT_TRUE(memory);
     hooked = std::make_shared<HookedFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)));
+    // The identity seeds the hashes of paths. With a random one, a rare collision would change the counts of hits.
+    hooked->mutable_traits().identity = "mem:hooked";
     backend = hooked;
     provider = std::make_shared<ScriptedProvider>(clock);
     open_over(std::move(config), std::move(mount), clock);

@@ -178,7 +178,8 @@ def test_writes_of_upstreams_module(backend, request, tmp_path):
             node.call("pathlock_release", {}, lease)
 
 
-@pytest.mark.full
+@pytest.mark.integration
+@pytest.mark.slow
 def test_changes_in_s3_and_sql_appear_within_a_minute(postgresql, mariadb, tmp_path, stack):
     port = stack.enter_context(reserved_port())
     stack.enter_context(minio_process(tmp_path / "minio", port))

@@ -1,0 +1,51 @@
+"""Every feature of the README keeps an end-to-end test in CI, however tests/levels.cmake is thinned."""
+
+import re
+import sys
+
+import pytest
+
+from support import BUILD, ROOT
+
+sys.path.append(str(ROOT / "scripts"))
+import run_ctest
+
+pytestmark = pytest.mark.integration
+
+# A pattern for each feature. It must match "NAME LABEL..." of a test that CI runs.
+FEATURES = {
+    "./run": r"run\.run\.serves_a_directory",
+    "./run on S3": r"run\.run\.shows_the_requests_saved_on_s3",
+    "the README's examples": r"docs\.examples\.page\.README",
+    "the installed program": r"packaging\.install\.installed_build_works",
+    "the C++ library": r"packaging\.embedding\.examples_work",
+    "the web console": r"console\.console\.",
+    "HTTP, in the release build and under ASan": r"http\.api\..* smoke",
+    "installing and uninstalling the wheel": r"python\.wheel\.wheel_replaces.* wheel",
+    "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
+    "inline hits": r"upstream\.inline_hits\..* wheel",
+    "a mount of S3, in the release build and under ASan": r"fuse\.semantics\..*\.s3 .*smoke",
+    "a mount under faults, in the release build and under ASan": r"fuse\.failures\..* smoke",
+    "git on a mount": r"fuse\.programs\.git",
+    "two mounts": r"fuse\.two_mounts\.",
+    "a backup in S3": r"mirror\.convergence\..*local-(encrypted_)?s3",
+    "a backup of S3": r"mirror\.convergence\..*s3-(encrypted_)?local",
+    "OpenViking's backups": r"mirror\.openviking_backups\..* wheel",
+    "PostgreSQL and MariaDB on several hosts": r"multi_writer\.several_hosts\.databases",
+    "Redis on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*redis",
+    "Mooncake on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*mooncake",
+    "openYuanrong on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*yuanrong",
+    "several processes on one host": r"multi_writer\.one_host\.",
+    "outside changes of a directory": r"multi_writer\.outside_changes\.editors_and_git",
+    "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
+    "hits after a pause or a restart": r"operations\.scans\.",
+    "the fence of a cache disk": r"http\.disk_admin\.failed_disk_is_replaced",
+    "the fence of Mooncake's disk": r"mooncake_fence\.MooncakeDiskServer\.",
+}
+
+
+def test_every_feature_has_a_test_in_ci():
+    tests = [" ".join([test["name"], *test["labels"]])
+             for test in run_ctest.select_tests(BUILD, ("quick", "integration"), [])]
+    untested = [feature for feature, pattern in FEATURES.items() if not any(re.match(pattern, test) for test in tests)]
+    assert not untested
