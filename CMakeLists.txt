@@ -63,7 +63,7 @@ ragfs_library(s3 "ragfs/clients/s3;ragfs/backends/s3" FEATURE S3
               DEPS ragfs_coordination ragfs_json ragfs_locks PkgConfig::S3)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/*" PROFILE hot DEPS ragfs_coordination ragfs_locks)
-ragfs_library(mirror ragfs/mirror DEPS ragfs_backends ragfs_encryption ragfs_json)
+ragfs_library(mirror ragfs/mirror DEPS ragfs_encryption ragfs_backends ragfs_json)
 ragfs_library(store ragfs/store/* PROFILE hot DEPS ragfs_base)
 ragfs_only_with(URING ragfs_store DEPS PkgConfig::URING)
 
@@ -72,8 +72,10 @@ ragfs_library(providers ragfs/providers/* PROFILE hot DEPS ragfs_cache ragfs_kv_
 ragfs_only_with(REDIS ragfs_providers SOURCES ragfs/providers/redis/*.cc)
 
 ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_json ragfs_kv_clients PkgConfig::YAML)
+# The hot libraries come last. GCC 12 crashes at link time (add_symbol_to_partition_1) if it takes one variant of an
+# inline destructor from an ordinary object, and the other from an object with link-time optimization.
 ragfs_library(runtime "ragfs/backends/serverinfo;ragfs/runtime;ragfs/runtime/*"
-              DEPS ragfs_backends ragfs_config ragfs_databases ragfs_mirror ragfs_providers ragfs_s3
+              DEPS ragfs_config ragfs_databases ragfs_s3 ragfs_mirror ragfs_encryption ragfs_backends ragfs_providers
                    PkgConfig::PROMETHEUS)
 ragfs_embed_text(ragfs_runtime docs/reference/metrics.md ragfs/runtime/metrics/metrics_page.h ragfs::metrics_reference)
 ragfs_library(server "ragfs/server;ragfs/server/*" FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
