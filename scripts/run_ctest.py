@@ -22,7 +22,8 @@ levels:
 
 parts of --full:
   long                   the first two levels
-  asan, tsan             the C++ tests of all levels under a sanitizer
+  asan, tsan             the C++ tests of all levels under a sanitizer; asan also runs the smoke tests
+  release                the smoke tests (FUSE and HTTP) on the release program
   extra                  tests labelled "full": clang, clang-tidy, fuzzers, packages, further combinations
 
 examples:
@@ -56,7 +57,7 @@ class Stage:
 
 
 QUICK = [Stage("debug", ("quick",), ("quick_tests",))]
-INTEGRATION = [Stage("debug", ("integration", "seeded")),
+INTEGRATION = [Stage("debug", ("integration", "release", "seeded")),
                Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
                Stage("tsan", ("core",), ("core_tests",))]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
@@ -64,6 +65,7 @@ PARTS = {
     "long": Stage("debug", ("quick", "integration")),
     "asan": Stage("asan", ("quick", "integration", "full")),
     "tsan": Stage("tsan", ("quick", "integration", "full")),
+    "release": Stage("debug", ("release",)),
     "extra": Stage("debug", ("full",)),
 }
 
@@ -164,7 +166,7 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     tests = select_tests(build, stage.labels, options.patterns)
     if options.list:
         return tests
-    if labels_of(tests) & {"integration", "full"} and os.environ.get("RAGFS_SKIP_INSTALL") != "1":
+    if labels_of(tests) & {"integration", "release", "full"} and os.environ.get("RAGFS_SKIP_INSTALL") != "1":
         try:
             install_tools(labels_of(tests))
         except subprocess.CalledProcessError:
@@ -185,11 +187,13 @@ def seed_of_commit() -> int:
     return int(commit.stdout, 16) % MAX_SEED + 1
 
 
-def repeat_command(stage: Stage, name: str) -> str:
+def repeat_command(stage: Stage, test: dict) -> str:
     """Returns the shell command that runs one test again with the same build, length and seed."""
     variables = [f"{key}={os.environ[key]}" for key in ("RAGFS_TEST_FULL", "RAGFS_STRESS_SEED") if key in os.environ]
     part = [] if stage.preset == "debug" else [stage.preset]
-    return shlex.join([*variables, "./test", *part, f"{name}$"])
+    if "release" in test["labels"]:
+        part = ["release"]
+    return shlex.join([*variables, "./test", *part, test["name"] + "$"])
 
 
 def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: bool) -> int:
@@ -212,19 +216,23 @@ def main() -> int:
     results, repeat_commands = {}, []
     try:
         run_script("install_packages", "build", "python", "test")
-        if options.integration:
-            os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed_of_commit())
+        if options.integration or options.full:
+            seed = seed_of_commit() if options.integration else random.randint(1, MAX_SEED)
+            os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed)
             print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
         for stage in options.stages:
             tests = prepare(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
+            if options.integration and not options.patterns:
+                results |= {f"{prefix}tests with the label {label}: none found": "failed"
+                            for label in set(stage.labels) - labels_of(tests)}
             if options.list:
                 results |= {prefix + test["name"]: "listed" for test in tests}
             elif tests:
                 stage_results = run_tests(Path("build", stage.preset), tests)
                 results |= {prefix + name: result for name, result in stage_results.items()}
-                repeat_commands += [repeat_command(stage, name) for name, result in stage_results.items()
-                                    if result == "failed"]
+                repeat_commands += [repeat_command(stage, test) for test in tests
+                                    if stage_results[test["name"]] == "failed"]
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
     if not results:

@@ -1,4 +1,5 @@
 # Gives each test its level (the label quick, integration or full) and its other CTest properties.
+# The copies of the smoke tests for the release program have the label release instead of a level.
 # CTest includes this file after discovering the tests; register.cmake.in sets the upper-case variables.
 #
 # GoogleTest cases are named PROGRAM.SUITE.CASE and are matched against the patterns below. pytest cases use markers.
@@ -29,7 +30,8 @@ set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)
          "^engines[.](YuanrongClusterCoherence|Near/YuanrongCoherence[.](HostIsKilled|WorkerIsFull))"
          "^engines[.]Near/MooncakeCoherence[.]SegmentOwnerIsKilledWithItsSsd"
          "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing"
-         "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4|Removed|Hung|Bad|FenceOut|HostIs|Keys|OwnQueued|Queued|Starts)"
+         "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4Shutdown|RemovedDirectory|BadBucketFiles|FenceOutlastsUnmount)"
+         "^mooncake_fence[.]MooncakeDiskFailure[.](HostIsRestartedIf|KeysWrittenJustBefore|.*DoNotBlockTheSegment)"
          "^mooncake_fence[.]MooncakeDiskReplacement[.]Drain")
 
 # Slow pytest cases that repeat a case of a lower level on a second server.
@@ -118,7 +120,7 @@ endfunction()
 function(ragfs_set_properties name labels build_dir)
   if("full" IN_LIST labels)
     list(REMOVE_ITEM labels integration core seeded smoke)
-  elseif(NOT "integration" IN_LIST labels)
+  elseif(NOT "integration" IN_LIST labels AND NOT "release" IN_LIST labels)
     list(APPEND labels quick)
   endif()
   if("not_core" IN_LIST labels)
@@ -168,6 +170,7 @@ ragfs_label(cases full_variants full)
 foreach(name ${cases})
   ragfs_add_pytest(${name} "${node_id_${name}}" "${labels_${name}}" ${BUILD_DIR})
   if(NOT SANITIZE AND "smoke" IN_LIST labels_${name})
-    ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};integration;release" build/release)
+    list(REMOVE_ITEM labels_${name} integration full seeded)
+    ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};release" build/release)
   endif()
 endforeach()

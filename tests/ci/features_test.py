@@ -18,14 +18,15 @@ FEATURES = {
     "./run on S3": r"run\.run\.shows_the_requests_saved_on_s3",
     "the README's examples": r"docs\.examples\.page\.README",
     "the installed program": r"packaging\.install\.installed_build_works",
+    "the command line": r"command_line\.",
     "the C++ library": r"packaging\.embedding\.examples_work",
     "the web console": r"console\.console\.",
-    "HTTP, in the release build and under ASan": r"http\.api\..* smoke",
+    "HTTP, in the release build": r"http\.api\..*\.release ",
     "installing and uninstalling the wheel": r"python\.wheel\.wheel_replaces.* wheel",
     "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
     "inline hits": r"upstream\.inline_hits\..* wheel",
-    "a mount of S3, in the release build and under ASan": r"fuse\.semantics\..*\.s3 .*smoke",
-    "a mount under faults, in the release build and under ASan": r"fuse\.failures\..* smoke",
+    "a mount of S3, in the release build": r"fuse\.semantics\..*\.s3\.release ",
+    "a mount under faults, in the release build": r"fuse\.failures\..*\.release ",
     "git on a mount": r"fuse\.programs\.git",
     "two mounts": r"fuse\.two_mounts\.",
     "a backup in S3": r"mirror\.convergence\..*local-(encrypted_)?s3",
@@ -38,14 +39,19 @@ FEATURES = {
     "several processes on one host": r"multi_writer\.one_host\.",
     "outside changes of a directory": r"multi_writer\.outside_changes\.editors_and_git",
     "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
-    "hits after a pause or a restart": r"operations\.scans\.",
+    "shared: true": r"recovery\.Settings/TwoProcesses\..*_shared",
+    "a failover of the cache": r"redis\.Near/RedisCoherence\.Failover",
+    "hits after a pause": r"operations\.scans\..*only_hits_after_a_pause",
+    "hits after a restart": r"operations\.scans\.a_new_process_confirms",
     "the fence of a cache disk": r"http\.disk_admin\.failed_disk_is_replaced",
     "the fence of Mooncake's disk": r"mooncake_fence\.MooncakeDiskServer\.",
 }
 
 
 def test_every_feature_has_a_test_in_ci():
-    tests = [" ".join([test["name"], *test["labels"]])
-             for test in run_ctest.select_tests(BUILD, ("quick", "integration"), [])]
+    stages = run_ctest.QUICK + run_ctest.INTEGRATION
+    assert any(stage.preset == "asan" and "smoke" in stage.labels for stage in stages)
+    labels = tuple(label for stage in stages if stage.preset == "debug" for label in stage.labels)
+    tests = [" ".join([test["name"], *test["labels"]]) for test in run_ctest.select_tests(BUILD, labels, [])]
     untested = [feature for feature, pattern in FEATURES.items() if not any(re.match(pattern, test) for test in tests)]
     assert not untested

@@ -23,8 +23,8 @@ ProviderHarness make_harness(bool in_process) {
             example->remove_plugin();
             const double failures_before = engine_test::metric(*provider, "host_failures_total");
             engine_test::signal_host(*provider, SIGKILL);
-            engine_test::eventually(
-                [&] { return engine_test::metric(*provider, "host_failures_total") > failures_before; });
+            EXPECT_TRUE(
+                eventually([&] { return engine_test::metric(*provider, "host_failures_total") > failures_before; }));
           }};
 }
 

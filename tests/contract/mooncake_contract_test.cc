@@ -30,7 +30,7 @@ ProviderCase mooncake(std::string name, bool library) {
                 }();
                 const auto config = library ? cluster->library_config(false, 0) : cluster->config(0);
                 const std::shared_ptr<CacheProvider> provider = engine::EngineProvider::create(config).value();
-                engine_test::eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); });
+                EXPECT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
                 return ProviderHarness{.engine = cluster,
                                        .provider = provider,
                                        .advance_time = engine_test::wait_ms,

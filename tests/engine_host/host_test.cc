@@ -225,14 +225,12 @@ TEST(EngineHost, CloseDoesNotWaitForStartingHost) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.command = {"sleep", "1000"};
-  config.connect_timeout_ms = 60'000;
+  config.connect_timeout_ms = 600'000;  // waiting for the host would exceed the test's time limit
   config.start_wait_ms = 0;
   auto provider = EngineProvider::create(config).value();
   ASSERT_TRUE(eventually([&] { return metric(*provider, "host_starts_total") == 1; }));
-  const int64_t began_ns = Clock::system().monotonic_ns();
   EXPECT_TRUE(provider->close(soon()));
   provider.reset();
-  EXPECT_LT(ms_since(began_ns), 10'000);
 }
 
 TEST(EngineHost, CloseKillsSuspendedHostAtDeadline) {

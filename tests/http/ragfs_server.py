@@ -63,10 +63,12 @@ class Server:
         return self
 
     def __exit__(self, *_):
-        self.stop()
+        was_running = self.alive()
+        code = self.stop()
         self.errors.close()
         with self.folder:
             assert_no_sanitizer_report(self.stderr())
+        assert code >= 0 or not was_running, f"signal {-code} ended the server during its shutdown"
 
     def stderr(self):
         return (self.home / "stderr").read_text(errors="replace")

@@ -12,6 +12,7 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/mirrored_file_system.h"
+#include "tests/support/eventually.h"
 #include "tests/support/fake_file_system.h"
 #include "tests/support/hooks/pause_points.h"
 #include "tests/support/local_tree.h"
@@ -49,13 +50,6 @@ class Mirroring : public LocalTestTree {
         found[name] = host_read(entry);
     }
     return found;
-  }
-  static bool eventually(const std::function<bool()>& condition) {
-    for (const Deadline limit = Deadline::in_ms(60'000); !limit.expired();) {
-      if (condition()) return true;
-      std::this_thread::sleep_for(std::chrono::milliseconds(2));
-    }
-    return false;
   }
   static Mirror& mirror_of(const Instance& instance) { return *instance.mirrors().at(0); }
   static bool catches_up(const Instance& instance) {

@@ -103,7 +103,7 @@ def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
         assert len(sent) == 3, "one for each chunk of 8 MiB"
 
 
-@pytest.mark.full
+@pytest.mark.integration
 @pytest.mark.parametrize("store", ["disk", "redis", "shared"])
 def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
     cache = {"provider": "redis", "operation_timeout_ms": 30_000, "shared": store == "shared",

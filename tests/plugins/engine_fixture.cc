@@ -20,15 +20,6 @@ double metric(const CacheProvider& provider, std::string_view name) {
   return -1;
 }
 
-bool eventually(const std::function<bool()>& condition) {
-  const Deadline until = Deadline::in_ms(60'000);
-  while (!condition()) {
-    if (until.expired()) return false;
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));  // the state of another process can only be polled
-  }
-  return true;
-}
-
 void wait_ms(int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }
 
 void signal_host(const CacheProvider& provider, int signal) {

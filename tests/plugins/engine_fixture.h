@@ -12,6 +12,7 @@
 
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs::engine_test {
 
@@ -19,8 +20,6 @@ namespace ragfs::engine_test {
 std::string built(std::string_view name);
 // Returns the value of a provider metric, or -1 if it is absent.
 double metric(const CacheProvider& provider, std::string_view name);
-// Polls until `condition` holds. Returns false after 60 s.
-bool eventually(const std::function<bool()>& condition);
 // Sleeps, for engines whose clock a test cannot control.
 void wait_ms(int64_t ms);
 // Sends `signal` to the provider's host process.

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import mmap
 import os
 import signal
 import socket
@@ -25,17 +26,24 @@ threads = ThreadPoolExecutor(4)
 
 
 class RunningClock:
-    """Counts the seconds in which this process runs. A pause by a busy machine counts as one short step."""
+    """Counts seconds, but a pause by a busy machine counts as one short step.
+
+    It counts in a child process, so a call that blocks while it holds the GIL does not stop the clock.
+    """
 
     def __init__(self):
-        self.seconds = 0.0
-        threading.Thread(target=self._count, daemon=True).start()
+        self._shared = memoryview(mmap.mmap(-1, 8)).cast("d")
+        parent = os.getpid()
+        if os.fork() == 0:
+            while os.getppid() == parent:
+                start = time.monotonic()
+                time.sleep(0.01)
+                self._shared[0] += min(time.monotonic() - start, 0.02)
+            os._exit(0)
 
-    def _count(self) -> None:
-        while True:
-            start = time.monotonic()
-            time.sleep(0.01)
-            self.seconds += min(time.monotonic() - start, 0.02)
+    @property
+    def seconds(self) -> float:
+        return self._shared[0]
 
 
 clock = RunningClock()

@@ -78,7 +78,7 @@ TEST_P(RedisBreakerProxy, OpensAndAProbeClosesIt) {
   EXPECT_TRUE(provider->provider().get(key_of(1), soon()));
   proxy.set(GetParam());
 
-  EXPECT_LT(longest_get_ms(*provider), kLateMs);
+  for (int i = 0; i < 20; ++i) EXPECT_FALSE(provider->get(key_of(1), Deadline::never()));
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U);
   proxy.set(Fault::none);

@@ -143,7 +143,10 @@ TEST_P(RedisCoherence, ServerIsFullWithoutEviction) {
 TEST_P(RedisCoherence, ServerIsFullAndEvicts) {
   const RedisServer server;
   run(config_for(server.endpoint()), [&](Stack&) {
-    exhaust_memory(server, "allkeys-lfu", [&] { return !server.cli({"INFO", "stats"}).contains("evicted_keys:0"); });
+    exhaust_memory(server, "allkeys-lfu", [&] {
+      const std::string stats = server.cli({"INFO", "stats"});
+      return stats.contains("evicted_keys:") && !stats.contains("evicted_keys:0");
+    });
   });
 }
 

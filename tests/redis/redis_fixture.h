@@ -1,4 +1,4 @@
-// Helpers shared by the Redis provider tests: configurations, sample keys and values, and polling.
+// Helpers shared by the Redis provider tests: configurations, and sample keys and values.
 // Thread-safety: the functions keep no state.
 #pragma once
 
@@ -12,6 +12,7 @@
 
 #include "ragfs/providers/redis/redis_provider.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs::redis_test {
 
@@ -57,16 +58,6 @@ inline Result<void> put(CacheProvider& provider, int i, Deadline deadline = soon
 inline std::string describe(const GetResult& got) {
   if (!got) return "error: " + got.error().text();
   return got->has_value() ? (*got)->str() : "(absent)";
-}
-
-// Polls `condition` for up to a minute. Returns false on timeout.
-inline bool eventually(const std::function<bool()>& condition) {
-  const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(60);
-  while (!condition()) {
-    if (std::chrono::steady_clock::now() > until) return false;
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  }
-  return true;
 }
 
 }  // namespace ragfs::redis_test

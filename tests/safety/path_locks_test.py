@@ -283,9 +283,9 @@ def test_held_and_parked_leases_are_renewed_without_the_gil(store, tmp_path):
 @SHARED_PROVIDERS
 def test_many_leases_are_renewed(store):
     paths = [f"/local/a/{i // 50}/{i}" for i in range(500)]
-    holder, other = store.start(lock_expire_secs=3), store.start(lock_expire_secs=3)
+    holder, other = store.start(lock_expire_secs=LONG_EXPIRE_S), store.start(lock_expire_secs=LONG_EXPIRE_S)
     leases = holder.acquire_each(paths)
-    time.sleep(6.5)
+    time.sleep(2.1 * LONG_EXPIRE_S)  # one renewal is not enough
     assert all(wait_until(lambda: other.is_locked(path)) for path in paths[::37])
     assert all(holder.refresh(leases[path]) == "refreshed" for path in paths)
 

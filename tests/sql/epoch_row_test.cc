@@ -46,7 +46,7 @@ class SqlEpochRecord : public ::testing::TestWithParam<SqlConfig::Database> {
     pooler_ = redis_test::start_program(command, dir_ / "log");
     config_.server.port = port;
     config_.server.tls = "off";
-    ASSERT_TRUE(redis_test::eventually([&] { return SqlBackend::open(config_).has_value(); }))
+    ASSERT_TRUE(eventually([&] { return SqlBackend::open(config_).has_value(); }))
         << redis_test::log_tail(dir_ / "log");
   }
 

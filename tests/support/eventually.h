@@ -14,7 +14,7 @@ namespace ragfs {
   const Deadline deadline = Deadline::in_ms(60'000);
   while (!condition()) {
     if (deadline.expired()) return false;
-    OneShotEvent().wait_until(Deadline::in_ms(1));
+    OneShotEvent().wait_until(Deadline::in_ms(5));
   }
   return true;
 }

@@ -36,17 +36,15 @@ SLEEPS = {
     "bench/bench_trace.cc": "simulates an agent's think time",
     "bench/bench_miss.cc": "lets new files age, because their change time cannot be set",
     "bench/bench_coalesce.cc": "the baseline: one thread sleeps for the backend's latency",
-    "tests/mirror/instance_test.cc": "polls the status that the mirror's threads update",
     "tests/proxy/fault_proxy.cc": "simulates a slow network",
     "tests/proxy/http_proxy.cc": "simulates a slow server",
     "tests/s3/s3_server.cc": "polls the state of another process",
     "tests/redis/redis_server.cc": "polls the state of another process",
     "tests/sql/sql_server.cc": "polls the state of another process",
     "tests/redis/outage_run.cc": "lets the workload run during an outage",
-    "tests/redis/redis_fixture.h": "polls the state of another process",
     "tests/contract/redis_contract_test.cc": "keys expire by the server's clock",
     "tests/plugins/fakes/slow_engine.cc": "simulates a slow engine",
-    "tests/plugins/engine_fixture.cc": "polls the state of another process",
+    "tests/plugins/engine_fixture.cc": "leases expire by the engine's clock",
     "ragfs/providers/plugin/offload_disk_test.cc": "polls for a file that the monitor's thread creates",
 }
 
