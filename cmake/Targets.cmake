@@ -31,8 +31,13 @@ function(ragfs_use_profile target name)
   target_precompile_headers(${target} REUSE_FROM ragfs_profile_${name})
 endfunction()
 
+set(hot_debug_level -O1)
+if(RAGFS_SANITIZE MATCHES "address")  # instrumented code takes half as long again to compile with -O1
+  set(hot_debug_level -Og)
+endif()
+
 # hot: code that every cache hit runs. warm: code that runs for each request. cold: start-up code and commands.
-ragfs_define_profile(hot RELEASE -O2 DEBUG -O1)
+ragfs_define_profile(hot RELEASE -O2 DEBUG ${hot_debug_level})
 ragfs_define_profile(warm RELEASE -O2 DEBUG -Og)
 ragfs_define_profile(cold RELEASE -Og -DXXH_NO_INLINE_HINTS=1 DEBUG -Og)
 
