@@ -61,8 +61,8 @@ class Batch:
             return [*program, f"--junitxml={self.report}", *cases]
         return [*program, f"--gtest_output=xml:{self.report}", FILTER + ":".join(cases)]
 
-    def registration(self) -> str:
-        """The lines of CTestTestfile.cmake."""
+    def registration(self, launcher: list[str]) -> str:
+        """The lines of CTestTestfile.cmake. `launcher` is a command that runs the batch."""
         properties = dict(self.tests[0]["properties"])
         properties.pop("SKIP_REGULAR_EXPRESSION", None)  # CTest does not export the expression
         if len(self.tests) == 1:
@@ -74,7 +74,7 @@ class Batch:
             return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)
 
         settings = " ".join(quoted(*setting) for setting in properties.items())
-        return (f"add_test({quoted(self.name, *self.command())})\n"
+        return (f"add_test({quoted(self.name, *launcher, *self.command())})\n"
                 f"set_tests_properties({quoted(self.name)} PROPERTIES {settings})\n")
 
     def results(self, of_process: str) -> dict[str, str]:
@@ -100,13 +100,26 @@ def make_batches(tests: list[dict], folder: Path) -> list[Batch]:
     return [Batch(part, folder / f"{number}.xml") for number, part in enumerate(parts)]
 
 
+def mount_isolation(tests: list[dict]) -> list[str]:
+    """Returns a launcher that hides a test's mounts from other tests, or [] if that is unnecessary or forbidden.
+
+    A simulated host copies all mounts that it sees. They would stay alive after a parallel test has unmounted them.
+    """
+    launcher = ["unshare", "--mount"]
+    if all("quick" in test["labels"] for test in tests):
+        return []
+    is_permitted = subprocess.run([*launcher, "true"], capture_output=True, check=False).returncode == 0
+    return launcher if is_permitted else []
+
+
 def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     """Maps the name of each test to "passed", "failed" or "skipped". A test without a result has failed."""
     folder = build.resolve() / "batches"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     batches = make_batches(tests, folder)
-    (folder / "CTestTestfile.cmake").write_text("".join(batch.registration() for batch in batches))
+    launcher = mount_isolation(tests)
+    (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
     # One more job than cores, because many tests wait for a server.
     jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
     subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,

@@ -152,7 +152,11 @@ def build_release(tests: list[dict]) -> None:
         run_script("build", "release", "ragfs_programs")
     wheel_test = next((test for test in tests if "wheel" in test["labels"]), None)
     if wheel_test and "RAGFS_TEST_WHEEL_IS_BUILT" not in os.environ:
-        run_script("build_packages", "wheel", PYTHON=wheel_test["command"][0])
+        python = wheel_test["command"][0]
+        # Both steps take minutes on one core. If the installation fails, the first test repeats it and reports why.
+        with subprocess.Popen([python, "tests/upstream/openviking_environment.py"], stdout=sys.stderr,
+                              env=os.environ | {"PYTHONPATH": "tests"}):
+            run_script("build_packages", "wheel", PYTHON=python)
         os.environ["RAGFS_TEST_WHEEL_IS_BUILT"] = "1"
 
 

@@ -51,10 +51,8 @@ set(seeded "^backends[.]PathResolver[.]Agrees" "^fs[.]Line(Filter[.]NeverRules|S
 # These start first, each in its own process. Otherwise they would run long after all others.
 set(slow "RandomizedCoherence" "^mooncake_fence[.]")
 
-# Must run alone, because it checks a latency bound, or because its mount namespace would keep the loop devices of other
-# tests mounted.
-set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)"
-           "^engines[.]CaseC08[.]FallsBackToSocket")
+# Must run alone, because it checks a latency bound.
+set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
 
 # These cases leave the process as they found it, so ./test runs those of one suite together.
 set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]")

@@ -17,8 +17,7 @@ from fuse_mount import TIMEOUT_S, Mount, detach, mounts_at
 from hosts import Host
 from support import BUILD, run, wait_until
 
-# A mount namespace of a parallel test would hold a copy of the mount, which keeps it alive after umount.
-pytestmark = [pytest.mark.integration, pytest.mark.serial]
+pytestmark = pytest.mark.integration
 
 NOBODY = 65534
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]

@@ -127,7 +127,6 @@ def test_fails_for_a_cache_larger_than_memory(ragfs, redis):
 
 
 @pytest.mark.integration
-@pytest.mark.serial  # its mount namespace would keep the loop devices of other tests mounted
 @pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace requires root")
 def test_fails_for_a_cache_larger_than_the_cgroup(ragfs):
     """The limit files are on a private tmpfs, because a container may not create cgroups."""

@@ -325,7 +325,6 @@ def test_socket_is_private_and_survives_accidents(tmp_path, monkeypatch):
 
 
 @pytest.mark.integration
-@pytest.mark.serial  # its mount namespace would keep the loop devices of other tests mounted
 def test_other_users_and_read_only_file_systems(tmp_path, monkeypatch):
     with Server() as server:
         monkeypatch.chdir(registry())

@@ -12,7 +12,6 @@ import pytest
 from debian_system import APT, Debian
 from support import ROOT, build_package, run
 
-# The mount namespaces of the containers would keep the loop devices of other tests mounted.
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.skipif(os.getuid() != 0, reason="requires root")]
 
 CURL = "curl --fail --silent --show-error"

@@ -251,7 +251,6 @@ def test_another_user_is_seen_below_an_unreadable_directory(tmp_path, data):
 
 
 @pytest.mark.integration
-@pytest.mark.serial  # its mount namespace would keep the loop devices of other tests mounted
 @pytest.mark.parametrize("source, path", [(".", "/sub/f"), ("sub", "/f")], ids=["same", "nested"])
 def test_a_writer_is_seen_through_a_bind_mount(tmp_path, data, source, path):
     target = tmp_path / "bind mount"

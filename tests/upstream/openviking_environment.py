@@ -104,3 +104,7 @@ class Environment:
         return {"PATH": f"{self.python.parent}:{os.defpath}", "HOME": str(home), "TMPDIR": tempfile.gettempdir(),
                 "LANG": "C.UTF-8", "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true",
                 "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
+
+
+if __name__ == "__main__":
+    shared_environment()
