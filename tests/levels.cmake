@@ -24,6 +24,8 @@ set(integration_variants
 
 # Too slow for the first two levels.
 set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
+         "^s3[.]Settings/S3Coherence.*/near_tier" "^contract[.]RedisClusterTls/Provider(Capabilities|Load)"
+         "^redis[.]Near/RedisCoherence[.]SlotsMove.*/WithoutNearTier"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
          "^contract[.](Mooncake|Yuanrong)/ProviderLoad" "^contract[.]Yuanrong/ProviderCapabilities"
          "^contract[.]RedisSentinelTls/Provider(Values|Capabilities|Load)"
@@ -34,9 +36,19 @@ set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)
          "^mooncake_fence[.]MooncakeDiskFailure[.](HostIsRestartedIf|KeysWrittenJustBefore|.*DoNotBlockTheSegment)"
          "^mooncake_fence[.]MooncakeDiskReplacement[.]Drain")
 
-# Slow pytest cases that repeat a case of a lower level on a second server.
-set(full_variants "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb|[.]hosts_that_share_an_engine[.]yuanrong"
-                  "^upstream[.]real_server[.].*(uncached|localfs)")
+# Slow pytest cases that repeat a case of a lower level on a second server, or with other settings.
+set(full_variants
+  "^deployment[.].*[.](versioning_at|directories_vanish_with_their_last_file_on)_seaweedfs"
+  "^fuse[.]programs[.](git[.]sqlite|tar[.]s3|rsync[.]s3|vim[.]sqlite)"
+  "^mirror[.]convergence[.](backups_are_added|normal_exit|outage|restart|several_writing)[a-z_]*[.]encrypted"
+  "^mirror[.]convergence[.](kill|loss_of_the_writing_host)[.](local|s3)-"
+  "^multi_writer[.].*[.]hosts_that_share_an_engine[.]yuanrong"
+  "^multi_writer[.]races[.]minio[.](one_host|redis_without_conditions)$"
+  "^python[.]stalls[.]silent_server[.]mariadb"
+  "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb" "^safety[.]fork[.].*(postgresql|s3|sqlite_memory)-uncached"
+  "^safety[.]path_locks[.](upstream_is_excluded.*-uncached|suspended_holder.*[.]below-upstream)"
+  "^safety[.]stopped_writer[.].*pgbouncer-(sending|receiving)"
+  "^upstream[.]real_server[.].*(uncached|localfs)")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
