@@ -92,7 +92,8 @@ def test_malformed_requests():
         assert server.metric("ragfs_http_buffered_bytes") == 0, "no body is left"
         grown = server.memory_bytes() - before
         print(f"memory grew by {grown >> 10} KiB over {count} requests")
-        assert grown < count * 1600, f"memory grew by {grown >> 20} MiB"
+        if "RAGFS_TEST_SANITIZER" not in os.environ:  # ASan keeps freed memory, and reports leaks at the exit
+            assert grown < count * 1600, f"memory grew by {grown >> 20} MiB"
         # The connection that fetched the metrics may not be closed yet.
         assert wait_until(lambda: server.open_files() <= files), (
             f"{server.open_files()} descriptors are open, {files} were before"

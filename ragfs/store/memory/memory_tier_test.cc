@@ -455,7 +455,8 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
   const auto work = [&](uint64_t seed) {
     std::mt19937_64 random(seed);
     std::vector<std::pair<Bytes, uint64_t>> held(8);
-    for (int i = 0; i < 20'000; ++i) {
+    // With large pages, the pinned values occupy most of the memory, and hits are rare.
+    for (int i = 0; i < 20'000 || (hits <= 1'000 && i < 2'000'000); ++i) {
       const uint64_t key_number = random() % 4000;
       const std::string key = fmt::format("k{}", key_number);
       const uint64_t action = random() % 100;
