@@ -73,8 +73,15 @@ set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]"
 set(core "^(cache|coherence|coordination|store)[.]")
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
-if(SANITIZE STREQUAL "thread")  # these run one thread at a time
-  string(APPEND not_core "|RandomScripts|ImplicitAncestors|MemoryTier[.](Resident|Sparse|Owner|AScan|BehavesLike)")
+# Each of the following cases runs under one of the two sanitizers.
+if(SANITIZE STREQUAL "thread")
+  list(APPEND not_core  # the first two lines have only one caller at a time
+       "RandomScripts|ImplicitAncestors|CachedTraversal[.]Matches|MatchesBackendAfter|AccountShare"
+       "MemoryTier[.](Resident|Sparse|Owner|AScan|BehavesLike)|Share/Eviction"
+       "RandomizedCoherence.*/(far_|in_process_|negative_|provider_faults|restarts_disk|small_|sqlfs|three_nodes_with)")
+else()
+  list(APPEND not_core
+       "RandomizedCoherence.*/(embedded$|near_tier|prefetching|remote_like|restarts$|revalidating|three_nodes_in)")
 endif()
 
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs

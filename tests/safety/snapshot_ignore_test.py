@@ -76,6 +76,7 @@ def random_rule(generator: random.Random) -> str:
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 def test_generated_rules_exclude_the_same_files_as_upstream():
     generator = random.Random(stress_seed(1))
     files = ["k.env", "né", "[", "a/k.env", "a/b/a", "a/b/c/k.md", "b/a/b", "b/b", "ab/.ovgitignore",
