@@ -1,14 +1,17 @@
 """Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
+import contextlib
 import json
 import os
 import random
 import re
 import shlex
+import signal
 import subprocess
 import sys
 from dataclasses import dataclass
+from itertools import zip_longest
 from pathlib import Path
 
 from ctest_batches import run_tests
@@ -147,7 +150,7 @@ def install_tools(labels: set[str]) -> None:
 
 
 def build_release(tests: list[dict]) -> None:
-    """Builds the optimized program and the wheel if tests need them, so that no compiler runs beside the tests."""
+    """Builds the optimized program and the wheel if tests need them. That takes longer than a test may."""
     if "release" in labels_of(tests):
         run_script("build", "release", "ragfs_programs")
     wheel_test = next((test for test in tests if "wheel" in test["labels"]), None)
@@ -183,6 +186,21 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     return tests
 
 
+@contextlib.contextmanager
+def building_in_background(stage: Stage):
+    """Builds the stage with the CPU time that the block leaves unused. prepare() finishes it, and reports errors."""
+    command = ["chrt", "--idle", "0", "scripts/build.sh", stage.preset, *stage.targets]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                          start_new_session=True) as build:
+        # With autogroups, the priority of a process counts only within its session; see sched(7).
+        with contextlib.suppress(OSError):
+            Path(f"/proc/{build.pid}/autogroup").write_text("19")
+        try:
+            yield
+        finally:
+            os.killpg(build.pid, signal.SIGTERM)
+
+
 def seed_of_commit() -> int:
     """Returns a seed from 1 to MAX_SEED, which is random outside a Git repository."""
     commit = subprocess.run(["git", "rev-parse", "HEAD"], capture_output=True, text=True, check=False)
@@ -198,6 +216,17 @@ def repeat_command(stage: Stage, test: dict) -> str:
     if "release" in test["labels"]:
         part = ["release"]
     return shlex.join([*variables, "./test", *part, test["name"] + "$"])
+
+
+def run_stage(stage: Stage, options: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
+    """Returns the result of each test by its name, and the commands that repeat the failed ones."""
+    tests = prepare(stage, options)
+    if options.list:
+        return {test["name"]: "listed" for test in tests}, []
+    results = run_tests(Path("build", stage.preset), tests) if tests else {}
+    if options.integration and not options.patterns:
+        results |= {f"no test has the label {label}": "failed" for label in set(stage.labels) - labels_of(tests)}
+    return results, [repeat_command(stage, test) for test in tests if results[test["name"]] == "failed"]
 
 
 def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: bool) -> int:
@@ -224,19 +253,15 @@ def main() -> int:
             seed = seed_of_commit() if options.integration else random.randint(1, MAX_SEED)
             os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed)
             print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
-        for stage in options.stages:
-            tests = prepare(stage, options)
+        for stage, next_stage in zip_longest(options.stages, options.stages[1:]):
+            with contextlib.ExitStack() as background:
+                # Installations and servers leave a core idle for much of the time.
+                if next_stage and options.integration and not options.patterns:
+                    background.enter_context(building_in_background(next_stage))
+                stage_results, commands = run_stage(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
-            if options.integration and not options.patterns:
-                results |= {f"{prefix}tests with the label {label}: none found": "failed"
-                            for label in set(stage.labels) - labels_of(tests)}
-            if options.list:
-                results |= {prefix + test["name"]: "listed" for test in tests}
-            elif tests:
-                stage_results = run_tests(Path("build", stage.preset), tests)
-                results |= {prefix + name: result for name, result in stage_results.items()}
-                repeat_commands += [repeat_command(stage, test) for test in tests
-                                    if stage_results[test["name"]] == "failed"]
+            results |= {prefix + name: result for name, result in stage_results.items()}
+            repeat_commands += commands
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
     if not results:
