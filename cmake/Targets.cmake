@@ -19,6 +19,15 @@ function(ragfs_define_profile name)
   file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/generated/empty.cc CONTENT "")
   add_library(${target} OBJECT EXCLUDE_FROM_ALL ${PROJECT_BINARY_DIR}/generated/empty.cc)
   target_compile_options(${target} PUBLIC "$<$<CONFIG:Release>:${ARG_RELEASE}>" "$<$<CONFIG:Debug>:${ARG_DEBUG}>")
+  if(RAGFS_SANITIZE STREQUAL "address,undefined" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+    # UBSan's checks of every pointer, and ASan's inline code, double the compile time. ASan reports most bad pointers
+    # anyway. The hot libraries manage raw memory, so they keep two of those checks.
+    target_compile_options(${target} PUBLIC -fno-sanitize=null,object-size,vptr)
+    if(NOT name STREQUAL "hot")
+      target_compile_options(${target} PUBLIC -fno-sanitize=alignment,pointer-overflow
+                             --param=asan-instrumentation-with-call-threshold=0)
+    endif()
+  endif()
   target_link_libraries(${target} PRIVATE PkgConfig::FMT PkgConfig::XXHASH ${ARG_DEPS})
   target_precompile_headers(${target} PRIVATE
     <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <expected> <filesystem> <fstream>
