@@ -210,6 +210,9 @@ Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path,
 
 Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored,
                                           bool may_block) const {
+  if (has_damaged_magic(stored.view())) {
+    return fail(ErrorCode::invalid_data, fmt::format("{}: the header of the encrypted file is corrupt", path.text()));
+  }
   // The file is empty or predates encryption. Upstream RAGFS also returns such files unchanged.
   if (!is_sealed(stored.view())) return stored;
   // The file may have been written through another mount, or by upstream RAGFS with the caller's account.

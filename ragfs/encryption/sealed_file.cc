@@ -93,6 +93,12 @@ SecretKey::~SecretKey() { OPENSSL_cleanse(bytes_.data(), kBytes); }
 
 bool is_sealed(std::string_view stored) { return stored.starts_with(kMagic); }
 
+bool has_damaged_magic(std::string_view stored) {
+  if (is_sealed(stored) || stored.size() < kSealedOverheadBytes) return false;
+  return static_cast<uint8_t>(stored[kMagic.size()]) == kVersion && read_be16(stored, 6) == kWrappedKeyBytes &&
+         read_be16(stored, 8) == kNonceBytes && read_be16(stored, 10) == kNonceBytes;
+}
+
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account) {
   const DeferFork defer_fork;  // OpenSSL takes global locks
   const std::unique_ptr<EVP_KDF, decltype(&EVP_KDF_free)> kdf(EVP_KDF_fetch(nullptr, "HKDF", nullptr), EVP_KDF_free);

@@ -41,6 +41,9 @@ inline constexpr uint64_t kSealedOverheadBytes = 100;
 // Returns true if `stored` starts with the format's magic number. False for an empty file.
 bool is_sealed(std::string_view stored);
 
+// Returns true if `stored` has the rest of the fixed header, but not the magic number.
+bool has_damaged_magic(std::string_view stored);
+
 // Derives an account's key from the root key with HKDF-SHA256. Errors: internal (OpenSSL).
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account);
 
