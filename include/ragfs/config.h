@@ -108,6 +108,7 @@ struct MountConfig {
   std::vector<MountConfig> backups;
   std::string name;                     // of a backup
   int64_t backup_compare_ms = 300'000;  // pause between two comparisons of the whole tree with a backup
+  int64_t backup_trash_days = 7;        // how long a backup keeps the copies that were removed; 0 erases them at once
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;

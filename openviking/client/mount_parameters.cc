@@ -12,6 +12,7 @@
 
 #include "openviking/client/ignored_options.h"
 #include "ragfs/base/features.h"
+#include "ragfs/config/backup_rules.h"
 #include "ragfs/config/fields.h"
 
 namespace ragfs::openviking {
@@ -211,9 +212,15 @@ void parse_backups(MountParameters& in, MountConfig& mount) {
   if (mount.backup_compare_ms < 100 || mount.backup_compare_ms > static_cast<int64_t>(kDayMs)) {
     in.reject(fmt::format("backup_compare_ms must be between 100 and {}", kDayMs));
   }
+  // This key is inside `backups`, because OpenViking passes that section of ov.conf on.
+  const Json trash_days = backups.value("trash_days", Json(mount.backup_trash_days));
+  if (!trash_days.is_number_integer() || trash_days < 0 || trash_days > kMaxTrashDays) {
+    return in.reject(fmt::format("backups trash_days must be an integer from 0 to {}", kMaxTrashDays));
+  }
+  mount.backup_trash_days = trash_days.get<int64_t>();
   // The other keys configure upstream's log.
   const Json defaults = {{"provider", "filesystem"}, {"initial_partitions", 16}, {"checkpoint_interval_secs", 86'400}};
-  warn_unless_used(backups, "backups option ", {"items", "service_name"}, defaults, in.warnings());
+  warn_unless_used(backups, "backups option ", {"items", "service_name", "trash_days"}, defaults, in.warnings());
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include "ragfs/config/fields.h"
 
 #include "ragfs/config.h"
+#include "ragfs/config/backup_rules.h"
 
 namespace ragfs {
 namespace {
@@ -78,6 +79,9 @@ const Section& mount_fields() {
               .help("Pause between two comparisons of the whole mount with each backup. They find outside changes, and "
                     "those of a process that was killed.")
               .range(100, kDayMs, "ms"),
+          field("backup_trash_days", &MountConfig::backup_trash_days)
+              .help("How long each backup keeps removed and replaced copies in its trash. 0 erases them at once.")
+              .range(0, kMaxTrashDays, "days"),
       },
       {removed_key("cached_walks")}};
   return spec;

@@ -290,6 +290,7 @@ class Translator {
     const std::string items = section + ".items";
     if (conf_.has(items) && !conf_.at(items).is_array()) return values_.error(items, "must be a list");
     (void)values_.choice(section + ".provider", {"filesystem", "cache"});
+    if (!mount.backups.empty()) values_.copy(section + ".trash_days", "storage.agfs.mounts[0].backup_trash_days");
     for (size_t i = 0; i < mount.backups.size(); ++i) {
       read_backup(fmt::format("{}.{}", items, i), fmt::format("storage.agfs.mounts[0].backups[{}]", i),
                   mount.backups[i]);

@@ -191,7 +191,8 @@ class UnusedKeyRules {
   }
 
   void add_backup_rules(const MountConfig& mount) {
-    unused_if(mount.backups.empty(), {"backup_compare_ms"}, "without backups; add one", RuleKind::disabled);
+    unused_if(mount.backups.empty(), {"backup_compare_ms", "backup_trash_days"}, "without backups; add one",
+              RuleKind::disabled);
     const std::string mount_prefix = prefix_;
     for (size_t i = 0; i < mount.backups.size(); ++i) {
       prefix_ = fmt::format("{}backups[{}].", mount_prefix, i);

@@ -18,7 +18,20 @@
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> mount_not_found(PathView path) { return fail_at(ErrorCode::mount_point_not_found, path); }
+// The trash of a promoted backup holds the removed files of all tenants, so no mount serves it.
+bool is_in_mirror_directory(PathView path, PathView mount) {
+  const size_t start = mount.is_root() ? 1 : mount.text().size() + 1;
+  if (start >= path.text().size() || path.text()[start] != '.') return false;
+  const std::string_view rest = path.text().substr(start);
+  return is_mirror_directory_name(rest.substr(0, rest.find('/')));
+}
+
+std::unexpected<Error> mount_not_found(PathView path) {
+  for (PathView at = path; !at.is_root(); at = at.parent()) {
+    if (is_mirror_directory_name(at.name())) return fail_at(ErrorCode::not_found, path);
+  }
+  return fail_at(ErrorCode::mount_point_not_found, path);
+}
 
 constexpr uint64_t kMaxUnspooledCopyBytes = 16 << 20;
 
@@ -110,17 +123,21 @@ class MountTable::Table {
   }
 
   const Mount* find(PathView path) const {
-    if (mounts_.size() > kMaxLinearSearch) return find_by_hash(path);
-    for (const Mount& mount : mounts_) {
-      if (path.is_within(mount.path)) return &mount;
-    }
-    return nullptr;
+    const Mount* const mount = mounts_.size() > kMaxLinearSearch ? find_by_hash(path) : find_linearly(path);
+    return mount == nullptr || is_in_mirror_directory(path, mount->path) ? nullptr : mount;
   }
 
   const std::vector<Mount>& all() const { return mounts_; }
 
  private:
   static constexpr size_t kMaxLinearSearch = 8;
+
+  const Mount* find_linearly(PathView path) const {
+    for (const Mount& mount : mounts_) {
+      if (path.is_within(mount.path)) return &mount;
+    }
+    return nullptr;
+  }
 
   const Mount* find_by_hash(PathView path) const {
     const size_t longest = mounts_.front().path.text().size();

@@ -3,6 +3,8 @@
 #include <locale.h>
 #include <wctype.h>
 
+#include <algorithm>
+
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
@@ -31,6 +33,16 @@ bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
 }  // namespace
 
 bool is_lock_file_name(std::string_view name) { return name == ".path.ovlock" || name.starts_with(kExactLockPrefix); }
+
+bool is_mirror_directory_name(std::string_view name) {
+  const auto is = [&](std::string_view path) { return std::ranges::equal(name, path.substr(1), {}, ascii_lower); };
+  return is(kMirrorStatePath) || is(kTrashPath);
+}
+
+bool is_mirror_file_name(std::string_view name) {
+  return name == kMirrorIdPath.substr(1) || name == kMirrorRecordPath.substr(1) ||
+         name == kMirrorDigestsPath.substr(1) || is_mirror_directory_name(name);
+}
 
 bool is_internal_name(std::string_view name) {
   if (is_mirror_file_name(name)) return true;

@@ -8,15 +8,21 @@
 
 namespace ragfs {
 
-// The files of a mirror (docs/internals/mirror.md). The first is in the primary, and the others are in the backup.
-// The ID has no leading dot, so that `rm -r *` removes it together with the data.
+// The files of a mirror (docs/internals/mirror.md).
+inline constexpr std::string_view kMirrorStatePath = "/.ragfs-mirror";  // a directory, on both sides
+// In the primary. The ID has no leading dot, so that `rm -r *` removes it together with the data.
 inline constexpr std::string_view kMirrorIdPath = "/ragfs-mirror.id";
+inline constexpr std::string_view kMirrorPairingsPath = "/.ragfs-mirror/pairings";
+// In the backup.
 inline constexpr std::string_view kMirrorRecordPath = "/.ragfs-mirror.owned";
 inline constexpr std::string_view kMirrorDigestsPath = "/.ragfs-mirror.digests";
+inline constexpr std::string_view kMirrorAttributesPath = "/.ragfs-mirror/attributes";
+inline constexpr std::string_view kTrashPath = "/.ragfs-trash";
 
-inline bool is_mirror_file_name(std::string_view name) {
-  return name == kMirrorIdPath.substr(1) || name == kMirrorRecordPath.substr(1) || name == kMirrorDigestsPath.substr(1);
-}
+// Clients cannot even read below these names. Ignores case, as some disks do.
+bool is_mirror_directory_name(std::string_view name);
+// Includes the directories.
+bool is_mirror_file_name(std::string_view name);
 
 // Returns true for files that RAGFS stores next to user files: lock files, a mirror's files, and ".redirect.json" and
 // ".sync_log.json", the metadata of upstream's multi-write feature (`storage.agfs.backups`). They are omitted from

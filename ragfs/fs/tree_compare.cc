@@ -56,18 +56,6 @@ Result<uint64_t> content_digest(const DataSource& content) {
   return result;
 }
 
-Result<bool> have_same_bytes(const Result<DataSource>& a, const Result<DataSource>& b) {
-  if (!a || !b) return std::unexpected((a ? b : a).error());
-  if (a->size != b->size) return false;
-  for (uint64_t offset = 0; offset < a->size; offset += kCompareChunkBytes) {
-    const Result<Bytes> first = chunk_at(*a, offset);
-    const Result<Bytes> second = first ? chunk_at(*b, offset) : first;
-    if (!second) return std::unexpected(second.error());
-    if (*first != *second) return false;
-  }
-  return true;
-}
-
 // Damage in the header of an encrypted file looks like a wrong key.
 bool may_be_undecryptable(const Error& error) {
   return error.code == ErrorCode::invalid_data || (error.code == ErrorCode::permission_denied && error.sys_errno == 0);
@@ -149,7 +137,10 @@ class TreeComparison final : private WalkSource {
 
   void compare_entry(const WalkItem& item) {
     target_listings_.resize(item.depth);
-    if (item.info->kind == FileKind::other || is_excluded(item.path)) return;
+    if (item.info->kind == FileKind::other || is_excluded(item.path)) {
+      if (options_.on_skipped) options_.on_skipped(item.path, *item.info);
+      return;
+    }
     const Listing& listing = target_listings_.back();
     const auto found = std::ranges::lower_bound(listing, item.info->name, {}, &FileInfo::name);
     const FileInfo* const copy = found != listing.end() && found->name == item.info->name ? &*found : nullptr;
@@ -193,6 +184,18 @@ class TreeComparison final : private WalkSource {
 };
 
 }  // namespace
+
+Result<bool> have_same_bytes(const Result<DataSource>& a, const Result<DataSource>& b) {
+  if (!a || !b) return std::unexpected((a ? b : a).error());
+  if (a->size != b->size) return false;
+  for (uint64_t offset = 0; offset < a->size; offset += kCompareChunkBytes) {
+    const Result<Bytes> first = chunk_at(*a, offset);
+    const Result<Bytes> second = first ? chunk_at(*b, offset) : first;
+    if (!second) return std::unexpected(second.error());
+    if (*first != *second) return false;
+  }
+  return true;
+}
 
 // The versions of a tree in memory start again in each process.
 ComparedTree::ComparedTree(FileSystem& fs, DigestCache& digests, std::string_view name)

@@ -48,6 +48,9 @@ class ComparedTree {
   const uint64_t seed_;
 };
 
+// Errors: those of both arguments, and of reading them.
+Result<bool> have_same_bytes(const Result<DataSource>& a, const Result<DataSource>& b);
+
 enum class PathState : uint8_t {
   equal,       // two directories, or two files with the same contents
   missing,     // only in the source. The entries below a directory follow, as missing.
@@ -70,6 +73,8 @@ struct CompareOptions {
   std::function<bool(PathView)> exclude = {};
   // Reads both sides of every file, which also finds damage that left the version unchanged.
   bool read_all = false;
+  // Optional. Receives the source's excluded paths, symlinks and special files.
+  std::function<void(PathView, const FileInfo&)> on_skipped = {};
 };
 
 // An error ends the comparison. It may change the reported path in the target.

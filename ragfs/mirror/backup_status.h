@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -25,22 +26,28 @@ struct BackupStatus {
   uint64_t copied_files = 0;
   uint64_t removed_files = 0;
   uint64_t errors = 0;
-  std::string error = {};  // why changes are not being copied; empty once the failed work has succeeded
+  std::string error = {};   // why changes are not being copied; empty once the failed work has succeeded
+  uint64_t held_files = 0;  // lost by the primary; their copies wait for an operator
 };
 
 // Returns the name and value of each series of a backup. Their labels are `mount` and `backend`.
 std::vector<std::pair<std::string, double>> metrics_of(const BackupStatus& status);
 
+// Explains a hold, and how to end it.
+std::string describe_hold(uint64_t held_files);
+
 enum class BackupProblem : uint8_t {
   missing,    // only the primary has the file or directory
   different,  // other contents, or another kind
   surplus,    // only the backup has it, and the mirror owns it
+  mode,       // a restore would give it other permissions
 };
 
-// Both callbacks run on the caller's thread, and may be empty.
+// The callbacks run on the caller's thread, and may be empty.
 struct BackupVerifySinks {
-  std::function<void(PathView, BackupProblem)> on_problem;  // the path is relative to the mount
-  std::function<void(uint64_t bytes)> on_file;              // after each compared file
+  std::function<void(PathView, BackupProblem)> on_problem;            // the path is relative to the mount
+  std::function<void(uint64_t bytes)> on_file;                        // after each compared file
+  std::function<void(PathView, std::string_view reason)> on_skipped;  // never copied, by design
 };
 
 }  // namespace ragfs

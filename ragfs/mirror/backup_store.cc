@@ -3,24 +3,13 @@
 #include <fmt/format.h>
 
 #include "ragfs/backends/local/local_root.h"
-#include "ragfs/base/backoff.h"
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/mirror/record_file.h"
 
 namespace ragfs {
-namespace {
-
-// Returns false if another process has created the file first.
-Result<bool> create_exclusively(const Context& ctx, FileSystem& files, PathView path, std::string_view content) {
-  const Result<WriteResult> created = files.write(ctx, path, content, 0, WriteFlag::create_new);
-  if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
-  return created.has_value();
-}
-
-}  // namespace
 
 Result<std::shared_ptr<Backend>> BackupStore::backend() {
   std::shared_ptr<Backend> current;
@@ -35,85 +24,38 @@ Result<std::shared_ptr<Backend>> BackupStore::backend() {
     if (backend_ == nullptr) backend_ = *opened;
     current = backend_;
   }
-  if (LocalRoot* const root = current->services().local_root) {
-    root->follow();
-    const ForkSafeLock lock(mutex_);
-    if (std::exchange(root_changes_, root->changes()) != root->changes()) last_record_.clear();  // another directory
-  }
+  if (LocalRoot* const root = current->services().local_root) root->follow();
   return current;
 }
 
-Result<std::shared_ptr<FileSystem>> BackupStore::open(const Context& ctx, bool initialize) {
-  const Result<std::shared_ptr<Backend>> opened = backend();
-  if (!opened) return std::unexpected(opened.error());
-  std::shared_ptr<FileSystem> stored = std::make_shared<BackendFileSystem>(*opened);
-  const std::shared_ptr<const KeyRing>& keys = options_.keys;
-  const Path guard_path = *Path::parse(kStorageGuardName);
-  Result<Bytes> guard = stored->read(ctx, guard_path, 0, 0);
-  if (!guard && guard.error().code == ErrorCode::not_found) {
-    if (!initialize) return stored;
-    // EncryptedFileSystem would refuse to create the guard file next to unrelated plaintext.
-    const Result<std::string> content = keys ? keys->seal(kSystemAccount, "") : Result<std::string>();
-    if (!content) return std::unexpected(content.error());
-    const Result<bool> created = create_exclusively(ctx, *stored, guard_path, *content);
-    if (!created) return std::unexpected(created.error());
-    was_empty_ = true;
-    guard = stored->read(ctx, guard_path, 0, 0);
-  }
-  if (!guard) return std::unexpected(guard.error());
-  if (is_sealed(guard->view()) != (keys != nullptr)) {
+Result<BackupStore::Opened> BackupStore::open(const Context& ctx) {
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> opened, backend());
+  const std::shared_ptr<FileSystem> raw = std::make_shared<BackendFileSystem>(opened);
+  const bool is_encrypted = options_.keys != nullptr;
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> guard, read_if_present(ctx, *raw, *Path::parse(kStorageGuardName)));
+  if (guard && is_sealed(guard->view()) != is_encrypted) {
     return fail(
         ErrorCode::invalid_data,
         fmt::format("backend storage shape mismatch: the backup is {}encrypted; change its setting, or empty it",
-                    keys ? "not " : ""));
+                    is_encrypted ? "not " : ""));
   }
-  if (keys == nullptr) return stored;
-  Result<std::shared_ptr<FileSystem>> files = with_encryption(stored, stored, keys, options_.mount);
-  if (!files && files.error().code == ErrorCode::config) files.error().code = ErrorCode::invalid_data;  // another key
-  return files;
+  if (!guard || !is_encrypted) return Opened{{raw, raw}, guard.has_value()};
+  Result<std::shared_ptr<FileSystem>> plain = with_encryption(raw, raw, options_.keys, options_.mount);
+  if (!plain && plain.error().code == ErrorCode::config) plain.error().code = ErrorCode::invalid_data;  // another key
+  RAGFS_RETURN_IF_ERROR(plain);
+  return Opened{{.raw = raw, .plain = *plain, .is_encrypted = true}, /*has_guard=*/true};
 }
 
-Result<OwnershipRecord> BackupStore::decode_record(const Result<Bytes>& stored) {
-  if (!stored) {
-    if (stored.error().code != ErrorCode::not_found) return std::unexpected(stored.error());
-    const ForkSafeLock lock(mutex_);
-    return OwnershipRecord::decode(last_record_).value_or(OwnershipRecord());
+// EncryptedFileSystem would refuse to create the file next to unrelated plaintext.
+Result<void> BackupStore::create_guard(const Context& ctx, FileSystem& raw) const {
+  std::string content;
+  if (options_.keys != nullptr) {
+    RAGFS_ASSIGN_OR_RETURN(content, options_.keys->seal(kSystemAccount, ""));
   }
-  Result<OwnershipRecord> record = OwnershipRecord::decode(stored->view());
-  if (record) return record;
-  return fail(ErrorCode::invalid_data,
-              fmt::format("{} in the backup {}; delete it", kMirrorRecordPath, record.error().message));
-}
-
-Result<OwnershipRecord> BackupStore::read_record(const Context& ctx, FileSystem& files) {
-  return decode_record(files.read(ctx, PathView::from_normal(kMirrorRecordPath), 0, 0));
-}
-
-Result<OwnershipRecord> BackupStore::update_record(const Context& ctx, FileSystem& files, const RecordEdit& edit) {
-  constexpr int kMaxRecordAttempts = 20;
-  const PathView path = PathView::from_normal(kMirrorRecordPath);
-  Backoff backoff(5, 200);
-  for (int attempt = 0; attempt < kMaxRecordAttempts && !ctx.should_stop(); ++attempt) {
-    const Result<Bytes> stored = files.read(ctx, path, 0, 0);
-    Result<OwnershipRecord> record = decode_record(stored);
-    if (!record) return record;
-    if (const Result<void> edited = edit(*record); !edited) return std::unexpected(edited.error());
-    std::string bytes = record->encode();
-    if (bytes.size() > OwnershipRecord::kMaxBytes) {
-      return fail(ErrorCode::too_large, fmt::format("{} is full; move top-level files into directories", path.text()));
-    }
-    Result<bool> written = true;
-    if (!stored) written = create_exclusively(ctx, files, path, bytes);
-    if (stored && stored->view() != bytes) written = files.compare_and_write(ctx, path, stored->view(), bytes);
-    if (!written && written.error().code != ErrorCode::would_block) return std::unexpected(written.error());
-    if (written.value_or(false)) {
-      const ForkSafeLock lock(mutex_);
-      last_record_ = std::move(bytes);
-      return record;
-    }
-    OneShotEvent().wait_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(backoff.next_ns())));
-  }
-  return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications", path.text()));
+  const Result<WriteResult> created =
+      raw.write(ctx, *Path::parse(kStorageGuardName), content, 0, WriteFlag::create_new);
+  if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
+  return {};
 }
 
 void BackupStore::load_digests(const Context& ctx, FileSystem& files) {

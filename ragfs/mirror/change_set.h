@@ -8,42 +8,83 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <string>
 
 #include "ragfs/path.h"
 
 namespace ragfs {
 
 enum class ChangeScope : uint8_t {
-  path,     // a file, or a directory without its entries
-  subtree,  // also everything below it
+  path = 0,     // a file, or a directory without its entries
+  subtree = 1,  // also everything below it
 };
 
-using ChangeSink = std::function<void(PathView, ChangeScope)>;
+// Decides whether a replaced copy is kept in the trash. Of several changes to one path, the last in this list counts.
+enum class ChangeCause : uint8_t {
+  appended,  // kept unless the file has grown
+  unknown,   // kept
+  written,   // not kept: a write through RAGFS has replaced the contents
+  removed,   // kept, because a new file of that name does not make the removal final
+};
+
+struct Change {
+  ChangeScope scope = ChangeScope::path;
+  ChangeCause cause = ChangeCause::unknown;
+};
+
+using ChangeSink = std::function<void(PathView, Change)>;
 
 class ChangeSet {
  public:
   static constexpr size_t kMaxPaths = 16'384;
+  using Paths = std::map<std::string, Change, std::less<>>;
 
   // A full set records the subtree of the root instead. `time_ns` is the monotonic time of the change.
-  void add(PathView path, ChangeScope scope, int64_t time_ns) {
+  void add(PathView path, Change change, int64_t time_ns = INT64_MAX) {
     oldest_ns_ = std::min(oldest_ns_, time_ns);
-    const bool is_full = paths_.size() >= kMaxPaths;
-    ChangeScope& recorded = paths_[is_full ? Path() : Path(path)];
-    recorded = is_full ? ChangeScope::subtree : std::max(recorded, scope);
+    if (paths_.size() >= kMaxPaths && !paths_.contains(path.text())) {
+      path = PathView();
+      change = {.scope = ChangeScope::subtree};
+    }
+    Change& recorded = paths_.try_emplace(std::string(path.text()), change).first->second;
+    recorded = {std::max(recorded.scope, change.scope), std::max(recorded.cause, change.cause)};
   }
-  void merge(const ChangeSet& other) {
-    for (const auto& [path, scope] : other.paths_) add(path, scope, other.oldest_ns_);
+  void merge(const ChangeSet& other, int64_t time_ns) {
+    for (const auto& [path, change] : other.paths_) add(PathView::from_normal(path), change, time_ns);
+  }
+  void merge(const ChangeSet& other) { merge(other, other.oldest_ns_); }
+
+  // Whether a change concerns `root` or a path below it.
+  bool overlaps(PathView root) const {
+    if (root.is_root()) return !empty();
+    if (paths_.contains(root.text())) return true;
+    const auto below = paths_.lower_bound(std::string(root.text()) + '/');
+    if (below != paths_.end() && PathView::from_normal(below->first).is_within(root)) return true;
+    for (PathView at = root; !at.is_root(); at = at.parent()) {
+      const auto above = paths_.find(at.parent().text());
+      if (above != paths_.end() && above->second.scope == ChangeScope::subtree) return true;
+    }
+    return false;
+  }
+
+  // Whether a directory above `path` was removed or renamed.
+  bool is_below_removal(PathView path) const {
+    for (PathView at = path; !at.is_root(); at = at.parent()) {
+      const auto above = paths_.find(at.parent().text());
+      if (above != paths_.end() && above->second.cause == ChangeCause::removed) return true;
+    }
+    return false;
   }
 
   // A directory comes before its entries.
-  const std::map<Path, ChangeScope>& paths() const { return paths_; }
+  const Paths& paths() const { return paths_; }
   size_t size() const { return paths_.size(); }
   bool empty() const { return paths_.empty(); }
   // INT64_MAX if the set is empty.
   int64_t oldest_ns() const { return oldest_ns_; }
 
  private:
-  std::map<Path, ChangeScope> paths_;
+  Paths paths_;
   int64_t oldest_ns_ = INT64_MAX;
 };
 

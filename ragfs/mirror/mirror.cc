@@ -9,12 +9,14 @@
 
 #include "ragfs/base/log_value.h"
 #include "ragfs/mirror/reconciler.h"
+#include "ragfs/mirror/verifier.h"
 
 namespace ragfs {
 namespace {
 
 // Changes wait this long, so that they share the fixed requests of a round, and most writers wake no thread.
 constexpr int64_t kGatherMs = 200;
+constexpr int64_t kOperatorPollMs = 2'000;
 constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
 constexpr int64_t kFlushPollMs = 100;
@@ -36,7 +38,7 @@ Mirror::~Mirror() {
 
 Result<void> Mirror::check_storage(Deadline deadline) {
   const InterruptScope until_deadline([&] { return deadline.expired(); });
-  const auto opened = backup_.open({.deadline = deadline}, /*initialize=*/false);
+  const auto opened = backup_.open({.deadline = deadline});
   if (opened || opened.error().code != ErrorCode::invalid_data) return {};
   return fail(ErrorCode::config, fmt::format("backup {}: {}", backup_.options().name, opened.error().message));
 }
@@ -45,18 +47,19 @@ void Mirror::start() {
   if (comparer_.stopping()) return;
   {
     const MutexLock lock(mutex_);
-    state_.is_comparison_requested = true;
     state_.comparing.paths = 1;
     state_.comparing.oldest_ns = std::min(state_.comparing.oldest_ns, Clock::system().monotonic_ns());
   }
   if (const Result<void> woken = comparer_.wake(); !woken) (void)record_result(&State::comparing, woken, false);
 }
 
-void Mirror::add_change(PathView path, ChangeScope scope) {
-  if (primary_->is_excluded(path) || (path.is_root() && scope == ChangeScope::path) || copier_.stopping()) return;
+void Mirror::add_change(PathView path, Change change) {
+  if (primary_->is_excluded(path) || copier_.stopping()) return;
+  if (path.is_root() && change.scope == ChangeScope::path) return;
+  if (is_restoring_) change.cause = ChangeCause::unknown;
   {
     const MutexLock lock(mutex_);
-    state_.queued.add(path, scope, Clock::system().monotonic_ns());
+    state_.queued.add(path, change, Clock::system().monotonic_ns());
     state_.has_changes_since_close = true;
   }
   (void)copier_.wake_at(Deadline::in_ms(kGatherMs));  // if no thread can start, the next change tries again
@@ -79,67 +82,141 @@ BackupStatus Mirror::status() const {
           .copied_files = counters_.copied,
           .removed_files = counters_.removed,
           .errors = state_.errors,
-          .error = state_.copying.error.empty() ? state_.comparing.error : state_.copying.error};
-}
-
-Result<TreePair> Mirror::open_trees(const Context& ctx, bool for_writing) {
-  primary_->follow_root();
-  if (for_writing) {
-    if (const auto done = primary_->invalidate_upstream_log(ctx); !done) return std::unexpected(done.error());
-  }
-  Result<std::shared_ptr<FileSystem>> files = backup_.open(ctx, for_writing);
-  if (!files) return std::unexpected(std::move(files.error()));
-  const std::string& identity = (*files)->traits().identity;
-  if (!identity.empty() && identity == primary_->files().traits().identity) {
-    return fail(ErrorCode::config, "the backup is the storage of its primary; choose other storage");
-  }
-  return TreePair{ctx, *primary_, backup_, counters_, *std::move(files)};
-}
-
-ChangeSink Mirror::change_sink() {
-  return [this](PathView path, ChangeScope scope) { add_change(path, scope); };
+          .error = state_.copying.error.empty() ? state_.comparing.error : state_.copying.error,
+          .held_files = state_.held_files};
 }
 
 void Mirror::log(LogLevel level, std::string_view action, std::string_view message) const {
   const BackupStore::Options& backup = backup_.options();
-  log_->write_rate_limited(level, fmt::format("action={} mount={} backup={}: {}", action,
-                                              log_value(backup.mount.text()), log_value(backup.name), message));
+  log_->write(level, fmt::format("action={} mount={} backup={}: {}", action, log_value(backup.mount.text()),
+                                 log_value(backup.name), message));
+}
+
+// --- Rounds ---
+
+Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx) {
+  primary_->follow_root();
+  RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, backup_.open(ctx));
+  const std::string& identity = opened.tree.raw->traits().identity;
+  if (!identity.empty() && identity == primary_->files().traits().identity) {
+    return fail(ErrorCode::config, "the backup is the storage of its primary; choose other storage");
+  }
+  return opened;
+}
+
+Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {
+  primary_->follow_root();
+  RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx));
+  RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx));
+  if (opened.has_guard) return opened.tree;
+  // Not even the guard file may be written to a bare mount point.
+  const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
+  RAGFS_RETURN_IF_ERROR(BackupLease(trees).acquire(authority));
+  RAGFS_RETURN_IF_ERROR(backup_.create_guard(ctx, *opened.tree.raw));
+  return open_backup(ctx);
+}
+
+Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
+                                      const std::function<Result<void>(Round&)>& body) {
+  const Result<StoredTree> copies = open_for_round(ctx, authority);
+  if (!copies) return {std::unexpected(copies.error())};
+  const TreePair trees{ctx, *primary_, backup_, counters_, *copies};
+  BackupLease lease(trees);
+  if (const Result<void> acquired = lease.acquire(authority); !acquired) return {acquired};
+  record_hold(lease.record());
+  const BackupHeader before = lease.record().header;
+
+  Round round{trees, lease, removals_, authority, std::bind_front(&Mirror::add_change, this)};
+  Result<void> result = body(round);
+  if (result) result = round.first_failure;
+  if (lease.record().header.lost_files != before.lost_files) record_hold(lease.record());
+  if (!result && result.error().code == ErrorCode::full) {
+    result.error().message += "; add space to the backup, or run `ragfs backup empty-trash`";
+  }
+  return {.result = result, .is_down = false};
+}
+
+void Mirror::record_hold(const OwnershipRecord& record) {
+  const uint64_t held_files = record.header.lost_files;
+  {
+    const MutexLock lock(mutex_);
+    if (std::exchange(state_.held_files, held_files) == held_files) return;
+  }
+  if (held_files == 0) return log(LogLevel::info, "backup_released", "an operator has ended the hold");
+  log(LogLevel::warn, "backup_held", describe_hold(held_files));
+  (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));  // to notice the end of the hold
+}
+
+Result<void> Mirror::compare_trees(Round& round, const ComparisonOptions& options) {
+  Reconciler reconciler(round);
+  Result<void> compared = reconciler.apply_all(options);
+  const Pruner::Counts& counts = reconciler.counts();
+  log(counts.lost_files > 0 ? LogLevel::warn : LogLevel::info, "backup_compared",
+      fmt::format("removed={} lost={}", counts.removed_files, counts.lost_files));
+  return compared;
+}
+
+Result<void> Mirror::apply_changes(Round& round, ChangeSet& changes, const Removals& ended) {
+  Reconciler reconciler(round);
+  RAGFS_RETURN_IF_ERROR(reconciler.apply(changes));
+  if (changes.paths().contains("/")) {
+    RAGFS_RETURN_IF_ERROR(compare_trees(round, {}));
+  } else if (reconciler.needs_comparison()) {
+    add_change(PathView(), {.scope = ChangeScope::subtree});
+  }
+  round.unfinished.merge(retry_.failed);
+  removals_.retire(round.trees.ctx, ended, round.unfinished);
+  const int64_t oldest_ns = std::exchange(changes, {}).oldest_ns();
+  changes.merge(round.failed, oldest_ns);
+  return {};
 }
 
 // --- Commands ---
 
+Result<void> Mirror::check(const Context& ctx) {
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+  const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
+  BackupLease lease(trees);
+  RAGFS_RETURN_IF_ERROR(lease.check());
+  if (!lease.record().is_held()) return {};
+  return fail(ErrorCode::invalid_operation, describe_hold(lease.record().header.lost_files));
+}
+
 Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) {
-  const Result<TreePair> trees = open_trees(ctx, /*for_writing=*/false);
-  if (!trees) return std::unexpected(trees.error());
-  const Result<OwnershipRecord> record = backup_.read_record(ctx, trees->target.fs());
-  if (!record) return std::unexpected(record.error());
-  Result<void> readable;
-  const Result<void> compared = trees->compare(PathView(), /*read_all=*/true, [&](const ComparedPath& item) {
-    std::optional<BackupProblem> problem;
-    if (item.state == PathState::missing) problem = BackupProblem::missing;
-    if (item.state == PathState::different) problem = BackupProblem::different;
-    if (item.state == PathState::extra &&
-        (record->owns(item.path) || trees->has_copies(*record, item.path).value_or(true))) {
-      problem = BackupProblem::surplus;
-    }
-    if (item.state == PathState::unreadable && readable) readable = std::unexpected(*item.error);
-    if (problem && sinks.on_problem) sinks.on_problem(item.path, *problem);
-    if (item.source != nullptr && !item.source->is_dir() && sinks.on_file) sinks.on_file(item.source->size);
-    return Result<void>();
-  });
-  return compared ? readable : compared;
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+  return verify_backup({ctx, *primary_, backup_, counters_, opened.tree}, sinks);
+}
+
+Result<void> Mirror::repair(const Context& ctx, Authority authority, const ComparisonOptions& options) {
+  const RoundResult done = run_round(ctx, authority, [&](Round& round) { return compare_trees(round, options); });
+  RAGFS_RETURN_IF_ERROR(done.result);
+  return check(ctx);
 }
 
 Result<void> Mirror::synchronize(const Context& ctx, bool force, std::function<void(uint64_t bytes)> on_file) {
-  const Result<TreePair> trees = open_trees(ctx, /*for_writing=*/true);
-  if (!trees) return std::unexpected(trees.error());
-  return Reconciler(*trees, {.read_all = true, .force = force, .on_file = std::move(on_file)}, change_sink())
-      .apply_all();
+  const Authority authority = force ? Authority::forcing : Authority::repairing;
+  return repair(ctx, authority, {.read_all = true, .on_file = std::move(on_file)});
+}
+
+Result<StoredTree> Mirror::open_backup(const Context& ctx) {
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+  if (opened.has_guard || backup_.options().keys == nullptr) return opened.tree;
+  return fail(ErrorCode::not_found, "the backup has no backend_meta.json; check that its disk is mounted");
+}
+
+Result<void> Mirror::end_restore(const Context& ctx) {
+  Result<void> ready = check(ctx);
+  if (!ready && ready.error().code == ErrorCode::invalid_operation) ready = repair(ctx, Authority::repairing, {});
+  is_restoring_ = false;
+  (void)copier_.wake();
+  return ready;
 }
 
 // --- The tasks ---
 
 Deadline Mirror::copy_changes() {
+  if (is_restoring_) return Deadline::never();
+  const Removals ended = removals_.own_ended();  // first, so that the queue has their paths
   ChangeSet changes;
   bool is_flush = false;
   bool retries = false;
@@ -156,14 +233,14 @@ Deadline Mirror::copy_changes() {
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests())) {
     const Context ctx{.cancelled = &copier_.stopping()};
-    const Result<TreePair> trees = open_trees(ctx, /*for_writing=*/true);
-    if (backup_.take_was_empty()) start();
-    const Result<void> result =
-        trees ? Reconciler(*trees, {}, change_sink()).apply(changes) : std::unexpected(trees.error());
-    if (is_flush && result) backup_.save_digests(ctx, trees->target.fs());
+    const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
+      RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended));
+      if (is_flush && round.lease.renew()) backup_.save_digests(ctx, round.trees.target.fs());
+      return {};
+    });
     retry_.failed.merge(changes);
-    retry_.is_down = !trees;
-    if (retries && !ctx.should_stop()) retry_.due = record_result(&State::copying, result, retry_.is_down);
+    retry_.is_down = done.is_down;
+    if (retries && !ctx.should_stop()) retry_.due = record_result(&State::copying, done.result, done.is_down);
   }
   const MutexLock lock(mutex_);
   state_.copying.paths = retry_.failed.size();
@@ -173,37 +250,47 @@ Deadline Mirror::copy_changes() {
   return retry_.failed.empty() ? Deadline::never() : retry_.due;
 }
 
-Deadline Mirror::compare_all() {
-  const int64_t start_ns = Clock::system().monotonic_ns();
-  const int64_t start_secs = std::time(nullptr);
+Deadline Mirror::compare_or_poll() {
   {
     const MutexLock lock(mutex_);
     state_.comparing.is_running = true;
-    state_.is_comparison_requested = false;
   }
   const Context ctx{.cancelled = &comparer_.stopping()};
-  const Result<TreePair> trees = open_trees(ctx, /*for_writing=*/true);
-  if (trees) (void)backup_.take_was_empty();  // this comparison fills it
-  const Result<void> result =
-      trees ? Reconciler(*trees, {}, change_sink()).apply_all() : std::unexpected(trees.error());
-  const Deadline retry = ctx.should_stop() ? Deadline::never() : record_result(&State::comparing, result, !trees);
+  const bool still_waits = polls_until_ && !polls_until_->expired() && !check(ctx);
+  Deadline next = still_waits ? *polls_until_ : compare_all(ctx);
+  if (polls_until_) next = Deadline::earlier(*polls_until_, Deadline::in_ms(kOperatorPollMs));
   const MutexLock lock(mutex_);
-  if (result) state_.compared_at_secs = start_secs;
-  const bool is_complete = result && !state_.is_comparison_requested;
-  state_.comparing.paths = is_complete ? 0 : 1;
-  state_.comparing.oldest_ns = is_complete ? INT64_MAX : std::min(state_.comparing.oldest_ns, start_ns);
   state_.comparing.is_running = false;
   round_ended_.notify_all();
-  return Deadline::earlier(retry, Deadline::in_ms(compare_ms_));
+  return next;
 }
 
-Deadline Mirror::record_result(Work State::* task, const Result<void>& result, bool is_down) {
+Deadline Mirror::compare_all(const Context& ctx) {
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  const int64_t start_secs = std::time(nullptr);
+  const auto [result, is_down] =
+      run_round(ctx, Authority::comparing, [&](Round& round) { return compare_trees(round, {}); });
+  const Deadline retry = ctx.should_stop() ? Deadline::never() : record_result(&State::comparing, result, is_down);
+  const Deadline next = Deadline::in_ms(compare_ms_);
+  const bool is_refused = is_down && result.error().code == ErrorCode::invalid_operation;
+  const MutexLock lock(mutex_);
+  polls_until_.reset();
+  if (is_refused || (result && state_.held_files > 0)) polls_until_ = next;
+  if (result) state_.compared_at_secs = start_secs;
+  state_.comparing.paths = result ? 0 : 1;
+  state_.comparing.oldest_ns = result ? INT64_MAX : std::min(state_.comparing.oldest_ns, start_ns);
+  return Deadline::earlier(retry, next);
+}
+
+Deadline Mirror::record_result(TaskState State::* task, const Result<void>& result, bool is_down) {
   Deadline retry;
   bool was_failing = false;
+  bool is_held = false;
   {
     const MutexLock lock(mutex_);
-    Work& work = state_.*task;
+    TaskState& work = state_.*task;
     was_failing = !std::exchange(work.error, result ? "" : result.error().text()).empty();
+    is_held = state_.held_files > 0;
     if (result) {
       work.while_down.reset();
       work.while_failing.reset();
@@ -213,7 +300,7 @@ Deadline Mirror::record_result(Work State::* task, const Result<void>& result, b
     }
   }
   if (!result && !was_failing) log(LogLevel::warn, "backup_failed", result.error().text());
-  if (result && was_failing) log(LogLevel::info, "backup_recovered", "the failed work has succeeded");
+  if (result && was_failing && !is_held) log(LogLevel::info, "backup_recovered", "the failed work has succeeded");
   return retry;
 }
 
@@ -275,6 +362,8 @@ void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
 // The parent copies the changes that were queued before fork().
 void Mirror::reset_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
   abandon(&mutex_, &round_ended_, &state_, &retry_);
+  removals_.reset_in_child();
+  polls_until_.reset();
   is_inherited_ = true;
   // The child has its own copy of a primary in memory, which must not overwrite the parent's backup.
   if (primary_->files().traits().process_local) copier_.request_stop();

@@ -17,11 +17,16 @@
 #include "ragfs/base/log.h"
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/mirror/backup_lease.h"
 #include "ragfs/mirror/backup_status.h"
 #include "ragfs/mirror/change_set.h"
+#include "ragfs/mirror/removal_log.h"
 #include "ragfs/mirror/tree_pair.h"
 
 namespace ragfs {
+
+struct ComparisonOptions;
+struct Round;
 
 class Mirror {
  public:
@@ -32,19 +37,30 @@ class Mirror {
 
   // Errors: config if the backup responds by `deadline`, and overlaps the primary or has other encryption.
   Result<void> check_storage(Deadline deadline);
-  // Begins a comparison. The backup counts as lagging until that has succeeded.
+  // Begins the first comparison. The backup counts as lagging until that has succeeded.
   void start();
   // Queues a path after it has changed in the primary. Never waits for I/O.
-  void add_change(PathView path, ChangeScope scope);
+  void add_change(PathView path, Change change);
+  // Whether a removal or rename of `path` must be added to removals() before it begins.
+  bool records_removal_of(PathView path) const {
+    return backup_.options().is_persistent && !primary_->is_excluded(path);
+  }
+  RemovalLog& removals() { return removals_; }
   // Sends no request.
   BackupStatus status() const;
 
-  // Reads both trees completely, and reports their differences. Changes nothing.
-  // Errors: those of the storage. After an unreadable path, the others are still compared.
+  // Changes nothing. Errors: invalid_operation if the backup refuses this primary or is held; those of the storage.
+  Result<void> check(const Context& ctx);
+  // See verify_backup().
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
-  // Like verify(), but removes the differences. With `force`, it also accepts a primary that is empty or was replaced,
-  // and overwrites unrelated files that have the path of a file in the primary.
+  // Like verify(), but removes the differences. For `force`, see Authority::forcing. Errors: those of check().
   Result<void> synchronize(const Context& ctx, bool force = false, std::function<void(uint64_t bytes)> on_file = {});
+  // Returns the backup for restore_files(). Errors: not_found if it cannot be decrypted; those of BackupStore::open().
+  Result<StoredTree> open_backup(const Context& ctx);
+  // Pauses the copying. The copies that the writes until end_restore() replace will go to the trash.
+  void begin_restore() { is_restoring_ = true; }
+  // Ends a refusal or a hold if the primary has its files again. Errors: those of synchronize().
+  Result<void> end_restore(const Context& ctx);
 
   // Ends the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a backup
   // fails, makes no progress for 5 s, or needs more than 60 s. Later changes are still copied.
@@ -54,7 +70,7 @@ class Mirror {
 
  private:
   // The work that one task has taken and not completed.
-  struct Work {
+  struct TaskState {
     size_t paths = 0;
     int64_t oldest_ns = INT64_MAX;
     bool is_running = false;
@@ -65,12 +81,12 @@ class Mirror {
   };
   struct State {
     ChangeSet queued;
-    Work copying;
-    Work comparing;
+    TaskState copying;
+    TaskState comparing;
     bool is_flush_requested = false;  // the next round of copying includes the failed paths
-    bool is_comparison_requested = false;
     bool has_changes_since_close = false;
     uint64_t errors = 0;
+    uint64_t held_files = 0;
     int64_t compared_at_secs = 0;
   };
   // Belongs to the copying task.
@@ -79,13 +95,25 @@ class Mirror {
     Deadline due;
     bool is_down = false;
   };
+  struct RoundResult {
+    Result<void> result;
+    bool is_down = true;  // the backup could not be opened, or has refused the round
+  };
 
-  Result<TreePair> open_trees(const Context& ctx, bool for_writing);
-  ChangeSink change_sink();
+  Result<BackupStore::Opened> open_stores(const Context& ctx);
+  // Acquires the lease, and runs `body`. Returns its error, or else that of the first path that has failed.
+  RoundResult run_round(const Context& ctx, Authority authority, const std::function<Result<void>(Round&)>& body);
+  Result<StoredTree> open_for_round(const Context& ctx, Authority authority);
+  Result<void> compare_trees(Round& round, const ComparisonOptions& options);
+  Result<void> repair(const Context& ctx, Authority authority, const ComparisonOptions& options);
+  // Leaves the paths that have failed in `changes`. `ended` are the records whose paths are all queued.
+  Result<void> apply_changes(Round& round, ChangeSet& changes, const Removals& ended);
   Deadline copy_changes();
-  Deadline compare_all();
+  Deadline compare_or_poll();
+  Deadline compare_all(const Context& ctx);
+  void record_hold(const OwnershipRecord& record);
   // Records and logs the result of a task's round. Returns the time of the retry; never() after a success.
-  Deadline record_result(Work State::* task, const Result<void>& result, bool is_down);
+  Deadline record_result(TaskState State::* task, const Result<void>& result, bool is_down);
   // Returns false if there is nothing to wait for.
   bool request_flush();
   void wait_for_flush(int64_t start_ns);
@@ -97,14 +125,18 @@ class Mirror {
   const int64_t compare_ms_;
   const std::shared_ptr<Log> log_;
   MirrorCounters counters_;
+  RemovalLog removals_{*primary_->tree().raw, backup_.options().name};
   Retry retry_;
+  // Belongs to the comparing task. Until then, it only polls a backup that waits for an operator.
+  std::optional<Deadline> polls_until_;
+  std::atomic<bool> is_restoring_{false};
   std::atomic<bool> is_inherited_{false};  // in a child of fork(), before its first change
   mutable Mutex mutex_;
   CondVar round_ended_;
   State state_ RAGFS_GUARDED_BY(mutex_);
   std::shared_ptr<Mirror> leaked_ RAGFS_GUARDED_BY(mutex_);
   PeriodicTask copier_{"ragfs-mirror", [this] { return copy_changes(); }};
-  PeriodicTask comparer_{"ragfs-compare", [this] { return compare_all(); }};
+  PeriodicTask comparer_{"ragfs-compare", [this] { return compare_or_poll(); }};
   const ForkGuard fork_guard_{[this] { reset_in_child(); }};
 };
 

@@ -1,62 +1,11 @@
 #include "ragfs/mirror/ownership.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <map>
 #include <set>
 #include <utility>
 
 namespace ragfs {
-namespace {
-
-constexpr std::string_view kOtherPrimary = "is empty, unmounted, or not the one that this backup was copied from";
-
-}  // namespace
-
-std::unexpected<Error> reject_primary(std::string_view problem) {
-  return fail(ErrorCode::invalid_operation,
-              fmt::format("the primary {}, so the backup is kept; restore the primary, or overwrite the backup with "
-                          "`ragfs backup verify --repair --force`",
-                          problem));
-}
-
-Result<void> Ownership::check_primary() const {
-  const Result<std::optional<uint64_t>> id = trees_.primary.read_id(trees_.ctx);
-  if (!id) return std::unexpected(id.error());
-  return *id == record_.primary_id() ? Result<void>() : reject_primary(kOtherPrimary);
-}
-
-// A primary with another ID is accepted only if the backup loses nothing by that, as after a complete restore.
-Result<void> Ownership::accept_primary(OwnershipRecord& record) const {
-  const Result<std::optional<uint64_t>> id = trees_.primary.read_id(trees_.ctx);
-  if (!id) return std::unexpected(id.error());
-  if (*id == record.primary_id()) return {};
-  const auto check_restored = [&](const ComparedPath& item) -> Result<void> {
-    if (item.state == PathState::equal || item.state == PathState::missing) return {};
-    const Result<bool> is_loss = trees_.has_copies(record, item.path);
-    if (!is_loss) return std::unexpected(is_loss.error());
-    return *is_loss ? reject_primary(kOtherPrimary) : Result<void>();
-  };
-  if (!force_ && !record.owned_roots().empty()) {
-    if (auto restored = trees_.compare(PathView(), /*read_all=*/false, check_restored); !restored) return restored;
-  }
-  const Result<uint64_t> accepted = trees_.primary.read_or_create_id(trees_.ctx);
-  if (!accepted) return std::unexpected(accepted.error());
-  record.set_primary_id(*accepted);
-  return {};
-}
-
-Result<void> Ownership::update(const BackupStore::RecordEdit& edit) {
-  auto updated = trees_.backup.update_record(trees_.ctx, trees_.target.fs(), [&](OwnershipRecord& record) {
-    const Result<void> accepted = accept_primary(record);
-    return accepted ? edit(record) : accepted;
-  });
-  if (!updated) return std::unexpected(std::move(updated.error()));
-  record_ = *std::move(updated);
-  ++trees_.counters.steps;
-  return {};
-}
 
 Result<void> Ownership::claim_existing(OwnershipRecord& record, PathView root) const {
   const Context& ctx = trees_.ctx;
@@ -78,7 +27,7 @@ Result<void> Ownership::claim_existing(OwnershipRecord& record, PathView root) c
     if (item.state == PathState::equal || item.state == PathState::missing || is_overwritten) return {};
     return fail_at(ErrorCode::already_exists, item.path);
   };
-  Result<void> compared = *is_taken_over ? Result<void>() : trees_.compare(root, /*read_all=*/false, check_copy);
+  Result<void> compared = *is_taken_over ? Result<void>() : trees_.compare(root, {}, check_copy);
   if (compared) record.set_owned(root, true);
   if (compared || compared.error().code != ErrorCode::already_exists) return compared;
   record.set_shared(root);
@@ -120,14 +69,14 @@ Result<void> Ownership::claim_entries(OwnershipRecord& record, PathView dir) con
 }
 
 Result<void> Ownership::claim(std::span<const PathView> paths) {
-  return update([&](OwnershipRecord& record) {
+  return lease_.update([&](OwnershipRecord& record) {
     claim_paths(record, paths);
     return Result<void>();
   });
 }
 
 Result<void> Ownership::claim_all() {
-  return update([&](OwnershipRecord& record) { return claim_entries(record, PathView()); });
+  return lease_.update([&](OwnershipRecord& record) { return claim_entries(record, PathView()); });
 }
 
 Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) const {
@@ -152,12 +101,12 @@ Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) 
 Result<void> Ownership::release_unused() {
   const auto set_all = [&](const std::vector<Path>& roots, bool owned) {
     if (roots.empty()) return Result<void>();
-    return update([&](OwnershipRecord& record) {
+    return lease_.update([&](OwnershipRecord& record) {
       for (const Path& root : roots) record.set_owned(root, owned);
       return Result<void>();
     });
   };
-  std::vector<Path> unused = record_.owned_roots();
+  std::vector<Path> unused = lease_.record().owned_roots();
   if (const auto used = extract_existing(unused); !used) return std::unexpected(used.error());
   if (auto released = set_all(unused, false); !released) return released;
   // Another process may have read the record just before, and be copying a new file of the same name.

@@ -1,23 +1,21 @@
 // Ownership: the rules by which a mirror gains and gives up paths of its backup (docs/internals/mirror.md).
 //
 // A path is recorded as owned before it is first written, so a crash never leaves a copy that counts as unrelated.
-// Thread safety: the const methods may be called concurrently.
+// Thread safety: belongs to the thread of its round.
 #pragma once
 
 #include <span>
 
 #include "ragfs/mirror/ownership_record.h"
-#include "ragfs/mirror/tree_pair.h"
+#include "ragfs/mirror/round.h"
 
 namespace ragfs {
 
 class Ownership {
  public:
-  // Borrows `trees`. For `force`, see Mirror::synchronize().
-  Ownership(const TreePair& trees, bool force) : trees_(trees), force_(force) {}
-
-  // As of the last claim().
-  const OwnershipRecord& record() const { return record_; }
+  // Borrows `round`, whose record the methods update.
+  explicit Ownership(Round& round)
+      : trees_(round.trees), lease_(round.lease), force_(round.authority == Authority::forcing) {}
 
   // Reads the record, and adds those of `paths` that the primary has, unless unrelated data is in their place.
   // Errors: invalid_operation if the backup belongs to another primary; those of both stores.
@@ -26,25 +24,18 @@ class Ownership {
   Result<void> claim_all();
   // Gives up the owned paths that neither side has any more.
   Result<void> release_unused();
-  // Errors: invalid_operation if the primary was emptied or replaced since the last claim().
-  Result<void> check_primary() const;
 
  private:
-  Result<void> accept_primary(OwnershipRecord& record) const;
   void claim_paths(OwnershipRecord& record, std::span<const PathView> paths) const;
   Result<void> claim_entries(OwnershipRecord& record, PathView dir) const;
   // Claims `root`, which the backup already has, if the primary has all of it. A directory is otherwise shared.
   Result<void> claim_existing(OwnershipRecord& record, PathView root) const;
   // Removes the paths that either side has from `roots`, and returns them.
   Result<std::vector<Path>> extract_existing(std::vector<Path>& roots) const;
-  Result<void> update(const BackupStore::RecordEdit& edit);
 
   const TreePair& trees_;
+  BackupLease& lease_;
   const bool force_;
-  OwnershipRecord record_;
 };
-
-// The error for a primary that must not be copied. `problem` completes "the primary ...".
-std::unexpected<Error> reject_primary(std::string_view problem);
 
 }  // namespace ragfs

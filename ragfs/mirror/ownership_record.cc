@@ -2,40 +2,64 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <charconv>
-
-#include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/mirror/record_file.h"
 
 namespace ragfs {
 namespace {
 
-constexpr std::string_view kOwnershipHeader = "ragfs-mirror 1 ";  // increase the number if the format changes
-constexpr size_t kHexLineBytes = 17;
+constexpr std::string_view kOwnershipFormat = "ragfs-mirror 2";
+constexpr std::string_view kOldOwnershipFormat = "ragfs-mirror 1";  // its header has only the primary's ID
+
+Result<BackupHeader> decode_backup_header(const std::vector<uint64_t>& numbers, bool is_old) {
+  if (numbers.size() != (is_old ? 1 : 7)) return fail_damaged_record();
+  if (is_old) return BackupHeader{.primary_id = numbers[0]};
+  if (numbers[3] > static_cast<uint64_t>(BackupRole::promoted)) return fail_damaged_record();
+  return BackupHeader{.primary_id = numbers[0],
+                      .backup_id = numbers[1],
+                      .generation = numbers[2],
+                      .role = static_cast<BackupRole>(numbers[3]),
+                      .held_at_ns = static_cast<int64_t>(numbers[4]),
+                      .lost_files = numbers[5],
+                      .taken_over_at_ns = static_cast<int64_t>(numbers[6])};
+}
 
 }  // namespace
 
 std::string OwnershipRecord::encode() const {
-  std::string bytes = fmt::format("{}{:016x}\n", kOwnershipHeader, primary_id_);
-  for (const auto& [path, owned] : rules_) bytes += fmt::format("{}{}{}", owned ? '+' : '-', path, '\0');
-  return bytes + fmt::format("{:016x}\n", hash64(bytes));
+  RecordFile file{.numbers = {header.primary_id, header.backup_id, header.generation,
+                              static_cast<uint64_t>(header.role), static_cast<uint64_t>(header.held_at_ns),
+                              header.lost_files, static_cast<uint64_t>(header.taken_over_at_ns)}};
+  for (const auto& [path, owned] : rules_) file.texts.push_back((owned ? '+' : '-') + path);
+  return file.encode(kOwnershipFormat);
 }
 
 Result<OwnershipRecord> OwnershipRecord::decode(std::string_view bytes) {
-  const auto damaged = [] { return fail(ErrorCode::invalid_data, "is damaged, or was written by a later release"); };
-  if (bytes.size() < kOwnershipHeader.size() + 2 * kHexLineBytes || bytes.size() > kMaxBytes) return damaged();
+  const bool is_old = bytes.starts_with(kOldOwnershipFormat);
+  RAGFS_ASSIGN_OR_RETURN(const auto file, RecordFile::decode(bytes, is_old ? kOldOwnershipFormat : kOwnershipFormat));
   OwnershipRecord record;
-  std::string_view rest = bytes.substr(kOwnershipHeader.size());
-  (void)std::from_chars(rest.data(), rest.data() + kHexLineBytes, record.primary_id_, 16);
-  rest.remove_prefix(kHexLineBytes);
-  for (size_t end = 0; (end = rest.find('\0', 1)) != std::string_view::npos; rest.remove_prefix(end + 1)) {
-    const std::string_view path = rest.substr(1, end - 1);
-    if (!PathView::is_normal(path) || path == "/") return damaged();
-    if (!record.is_shared(PathView::from_normal(path).parent())) return damaged();
-    record.rules_.emplace(path, rest.front() == '+');
+  RAGFS_ASSIGN_OR_RETURN(record.header, decode_backup_header(file.numbers, is_old));
+  for (const std::string_view rule : file.texts) {
+    if (!rule.starts_with('+') && !rule.starts_with('-')) return fail_damaged_record();
+    RAGFS_ASSIGN_OR_RETURN(const Path path, decode_path(rule.substr(1)));
+    if (path.view().is_root() || !record.is_shared(path.view().parent())) return fail_damaged_record();
+    record.rules_.emplace(path.text(), rule.starts_with('+'));
   }
-  if (record.encode() != bytes) return damaged();  // checks the header, the order and the checksum
   return record;
+}
+
+Result<OwnershipRecord> decode_ownership_record(const std::optional<Bytes>& stored) {
+  if (!stored) return OwnershipRecord();
+  Result<OwnershipRecord> record = OwnershipRecord::decode(stored->view());
+  if (record) return record;
+  return fail(ErrorCode::invalid_data,
+              fmt::format("{} in the backup {}; delete it", kMirrorRecordPath, record.error().message));
+}
+
+Result<OwnershipRecord> read_ownership_record(const Context& ctx, FileSystem& backup) {
+  RAGFS_ASSIGN_OR_RETURN(const auto stored, read_if_present(ctx, backup, PathView::from_normal(kMirrorRecordPath)));
+  return decode_ownership_record(stored);
 }
 
 PathView OwnershipRecord::boundary(PathView path) const {

@@ -7,29 +7,47 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "ragfs/error.h"
-#include "ragfs/path.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 
+enum class BackupRole : uint8_t {
+  backup = 0,
+  promoting = 1,  // mirrors are refused, but their leases may not have ended yet
+  promoted = 2,
+};
+
+// Times are since 1970-01-01 UTC.
+struct BackupHeader {
+  uint64_t primary_id = 0;  // 0 if there is no record, and after a promotion
+  uint64_t backup_id = 0;   // random; also 0 in a record of release 0.3
+  uint64_t generation = 0;  // see BackupLease
+  BackupRole role = BackupRole::backup;
+  int64_t held_at_ns = 0;        // when a large loss was found; 0 = no hold
+  uint64_t lost_files = 0;       // of that loss
+  int64_t taken_over_at_ns = 0;  // older copies were written by another program or release
+  friend bool operator==(const BackupHeader&, const BackupHeader&) = default;
+};
+
 class OwnershipRecord {
  public:
-  static constexpr size_t kMaxBytes = size_t{64} << 20;  // of the encoding
-
   // Errors: invalid_data.
   static Result<OwnershipRecord> decode(std::string_view bytes);
   std::string encode() const;
 
-  uint64_t primary_id() const { return primary_id_; }
-  void set_primary_id(uint64_t id) { primary_id_ = id; }
+  // Whether the copies of lost files and the trash are kept until an operator decides.
+  bool is_held() const { return header.held_at_ns != 0; }
 
   // Whether it owns `path` and everything below it.
   bool owns(PathView path) const;
   bool is_shared(PathView path) const;
+  // False for unrelated data. In a backup that no mirror has claimed, all data counts as copies.
+  bool is_restorable(PathView path) const { return header.primary_id == 0 || owns(path) || is_shared(path); }
   // Returns the longest prefix of `path` that is an entry of a shared directory.
   PathView boundary(PathView path) const;
   // The owned entries of the shared directories at and below `dir`.
@@ -41,12 +59,17 @@ class OwnershipRecord {
 
   friend bool operator==(const OwnershipRecord&, const OwnershipRecord&) = default;
 
+  BackupHeader header;
+
  private:
   // Returns false if `path` cannot have a rule.
   bool erase_rules(PathView path);
 
-  uint64_t primary_id_ = 0;
   std::map<std::string, bool, std::less<>> rules_;  // by path; true = owned, false = shared
 };
+
+// Both return an empty record if the backup has none. Errors: invalid_data, with advice; those of the storage.
+Result<OwnershipRecord> decode_ownership_record(const std::optional<Bytes>& stored);
+Result<OwnershipRecord> read_ownership_record(const Context& ctx, FileSystem& backup);
 
 }  // namespace ragfs

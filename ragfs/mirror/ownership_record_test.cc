@@ -21,7 +21,7 @@ TEST(OwnershipRecord, OwnsOnlyTheRecordedEntriesOfASharedDirectory) {
 
 TEST(OwnershipRecord, RejectsEveryTruncationAndChangedByte) {
   OwnershipRecord record;
-  record.set_primary_id(7);
+  record.header = {1, 2, 3, BackupRole::promoting, 4, 5, 6};
   record.set_shared(P("/a\n\xff"));
   record.set_owned(P("/a\n\xff/b"), true);
   const std::string bytes = record.encode();

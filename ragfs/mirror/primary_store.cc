@@ -10,11 +10,18 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/json/json.h"
+#include "ragfs/mirror/ownership_record.h"
+#include "ragfs/mirror/record_file.h"
+#include "ragfs/mirror/trash.h"
 
 namespace ragfs {
 namespace {
 
 constexpr std::string_view kUpstreamProtocolPath = "/_system/.multiwrite.json";
+
+PairingTable decode_pairings(const std::optional<Bytes>& stored) {
+  return stored ? PairingTable::decode(stored->view()).value_or(PairingTable()) : PairingTable();
+}
 
 }  // namespace
 
@@ -32,7 +39,7 @@ bool PrimaryStore::is_excluded(PathView path) const {
 }
 
 Result<std::optional<uint64_t>> PrimaryStore::read_id(const Context& ctx) const {
-  const Result<Bytes> text = files_->read(ctx, PathView::from_normal(kMirrorIdPath), 0, 0);
+  const Result<Bytes> text = files().read(ctx, PathView::from_normal(kMirrorIdPath), 0, 0);
   if (text) return std::optional(hash64(text->view()));
   if (text.error().code == ErrorCode::not_found) return std::optional<uint64_t>();
   return std::unexpected(text.error());
@@ -43,9 +50,9 @@ Result<uint64_t> PrimaryStore::read_or_create_id(const Context& ctx) const {
   if (id && !*id) {
     const std::string text = fmt::format("{:016x}{:016x}\n", random_u64(), random_u64());
     const PathView path = PathView::from_normal(kMirrorIdPath);
-    const Result<WriteResult> created = files_->write(ctx, path, text, 0, WriteFlag::create_new);
+    const Result<WriteResult> created = files().write(ctx, path, text, 0, WriteFlag::create_new);
     if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
-    const Result<void> synced = files_->sync(ctx, path);  // losing it would stop the mirror
+    const Result<void> synced = files().sync(ctx, path);  // losing it would stop the mirror
     if (!synced && synced.error().code != ErrorCode::not_supported) return std::unexpected(synced.error());
     id = read_id(ctx);
   }
@@ -54,14 +61,36 @@ Result<uint64_t> PrimaryStore::read_or_create_id(const Context& ctx) const {
   return **id;
 }
 
+Result<PairingTable> PrimaryStore::read_pairings(const Context& ctx) const {
+  const PathView path = PathView::from_normal(kMirrorPairingsPath);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> stored, read_if_present(ctx, *tree_.raw, path));
+  return decode_pairings(stored);
+}
+
+Result<void> PrimaryStore::update_pairings(const Context& ctx,
+                                           const std::function<Result<void>(PairingTable&)>& edit) const {
+  const auto edit_bytes = [&](const std::optional<Bytes>& stored) -> Result<std::string> {
+    PairingTable pairings = decode_pairings(stored);
+    RAGFS_RETURN_IF_ERROR(edit(pairings));
+    return pairings.encode();
+  };
+  return update_file(ctx, *tree_.raw, PathView::from_normal(kMirrorPairingsPath), edit_bytes);
+}
+
+Result<void> PrimaryStore::expire_own_trash(const Context& ctx, int64_t retention_days) const {
+  const OwnershipRecord record = read_ownership_record(ctx, *tree_.raw).value_or(OwnershipRecord());
+  if (record.header.role == BackupRole::promoted) RAGFS_RETURN_IF_ERROR(expire_trash(ctx, *tree_.raw, retention_days));
+  return {};
+}
+
 Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   constexpr std::string_view kMigrating = R"({"protocol_version":"V2","status":"migrating"})";
   if (!has_accounts_ || is_upstream_log_invalid_) return {};
   const PathView path = PathView::from_normal(kUpstreamProtocolPath);
-  const Result<Bytes> text = files_->read(ctx, path, 0, 0);
+  const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
   if (text && text->view() != kMigrating) {  // a missing file has the same effect
-    const Result<WriteResult> written = files_->write(ctx, path, kMigrating, 0, WriteFlag::create);
+    const Result<WriteResult> written = files().write(ctx, path, kMigrating, 0, WriteFlag::create);
     if (!written) return std::unexpected(written.error());
   }
   is_upstream_log_invalid_ = true;
@@ -71,7 +100,7 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
 Result<bool> PrimaryStore::was_copied_by_upstream(const Context& ctx, PathView path, std::string_view backup) const {
   if (!has_accounts_ || path.depth() != 1) return false;
   const std::string file = fmt::format("{}/_system/partitions/0/segments/manifest.json", path.text());
-  const Result<Bytes> text = files_->read(ctx, PathView::from_normal(file), 0, 0);
+  const Result<Bytes> text = files().read(ctx, PathView::from_normal(file), 0, 0);
   if (!text) return is_absence(text.error().code) ? Result<bool>(false) : std::unexpected(text.error());
   const auto manifest = parse_json(text->view());
   return manifest.contains("backend_states") && manifest["backend_states"].contains(std::string(backup));

@@ -1,5 +1,5 @@
-// PrimaryStore: the storage of a mount as its mirrors see it: its files, its ID, and the state of upstream's
-// multi-write.
+// PrimaryStore: the storage of a mount as its mirrors see it: its files, its ID, its pairings, and the state of
+// upstream's multi-write.
 //
 // It bypasses the cache, so that copying evicts nothing and can continue after the cache has closed.
 // Thread safety: all methods may be called from any thread.
@@ -7,23 +7,26 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string_view>
 #include <utility>
 
 #include "ragfs/backend.h"
-#include "ragfs/file_system.h"
+#include "ragfs/mirror/pairing_table.h"
+#include "ragfs/mirror/stored_tree.h"
 
 namespace ragfs {
 
 class PrimaryStore {
  public:
-  // `files` shows the plaintext of `backend`. A mount at /local has OpenViking's layout.
-  PrimaryStore(std::shared_ptr<Backend> backend, std::shared_ptr<FileSystem> files, PathView mount)
-      : backend_(std::move(backend)), files_(std::move(files)), has_accounts_(mount.text() == "/local") {}
+  // `tree` shows `backend`. A mount at /local has OpenViking's layout.
+  PrimaryStore(std::shared_ptr<Backend> backend, StoredTree tree, PathView mount)
+      : backend_(std::move(backend)), tree_(std::move(tree)), has_accounts_(mount.text() == "/local") {}
 
-  FileSystem& files() const { return *files_; }
+  const StoredTree& tree() const { return tree_; }
+  FileSystem& files() const { return *tree_.plain; }
   // Makes files() show the local directory that is now at the configured path.
   void follow_root() const;
   // Whether `path` and everything below it are never copied.
@@ -33,6 +36,13 @@ class PrimaryStore {
   Result<std::optional<uint64_t>> read_id(const Context& ctx) const;
   Result<uint64_t> read_or_create_id(const Context& ctx) const;
 
+  // A missing or damaged table is empty, which its backups refuse. Errors: those of the storage and of `edit`.
+  Result<PairingTable> read_pairings(const Context& ctx) const;
+  Result<void> update_pairings(const Context& ctx, const std::function<Result<void>(PairingTable&)>& edit) const;
+
+  // Expires the trash that a promoted backup has brought along. Errors: those of the storage.
+  Result<void> expire_own_trash(const Context& ctx, int64_t retention_days) const;
+
   // Upstream's log lacks our changes. Makes upstream copy every file at its next mount. Does nothing after a success.
   Result<void> invalidate_upstream_log(const Context& ctx);
   // Whether `path` is an account that upstream has replicated to the backup with that name.
@@ -40,7 +50,7 @@ class PrimaryStore {
 
  private:
   const std::shared_ptr<Backend> backend_;
-  const std::shared_ptr<FileSystem> files_;
+  const StoredTree tree_;
   const bool has_accounts_;
   std::atomic<bool> is_upstream_log_invalid_{false};
 };

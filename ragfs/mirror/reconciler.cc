@@ -2,275 +2,202 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <atomic>
-#include <new>
-#include <set>
+#include <utility>
 
-#include "ragfs/backends/s3/key_codec.h"
-#include "ragfs/base/interrupt.h"
-#include "ragfs/base/pause_point.h"
-#include "ragfs/base/thread_pool.h"
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/mirror/ownership.h"
+#include "ragfs/mirror/parallel.h"
 
 namespace ragfs {
 namespace {
 
-constexpr size_t kBatchPaths = 256;
-constexpr size_t kCopyThreads = 8;
-
-void keep_first_error(Result<void>& first, const Result<void>& next) {
-  if (first) first = next;
-}
-
-std::unexpected<Error> not_owned(PathView path) {
-  return fail(ErrorCode::already_exists,
-              fmt::format("{}: the backup has data there that the mirror did not write; move that away", path.text()));
-}
+// A loss between these two limits is large if it exceeds a tenth of the backup.
+constexpr uint64_t kMaxSmallLossFiles = 10;
+constexpr uint64_t kMaxAcceptedLossFiles = 1'000;
+// A hold needs an operator, so a large loss is checked again after the rounds of other processes have had time to end.
+constexpr int kLossRechecks = 2;
+constexpr int64_t kLossRecheckPauseMs = 250;
 
 }  // namespace
 
-// --- Sets of paths ---
-
-Result<void> Reconciler::apply(ChangeSet& changes) {
-  std::vector<Item> items;
-  for (const auto& [path, scope] : changes.paths()) {
-    if (path.view().is_root()) continue;
-    items.push_back({path, scope});
-    if (!trees_.source.fs().traits().symlinks) continue;
+Result<void> Reconciler::apply(const ChangeSet& changes) {
+  RAGFS_RETURN_IF_ERROR(load_attributes());
+  for (const auto& [text, change] : changes.paths()) {
+    const PathView path = PathView::from_normal(text);
+    if (path.is_root()) continue;
+    const ChangeCause cause = changes.is_below_removal(path) ? ChangeCause::removed : change.cause;
+    RAGFS_RETURN_IF_ERROR(add_task({Path(path), {change.scope, cause}}));
     const Result<Path> real = trees_.source.fs().resolve(trees_.ctx, path);
-    if (real && *real != path) requeue_(*real, scope);
+    if (real && real->view() != path) round_.enqueue(*real, change);  // it was changed through a symlink
   }
-  // Removed subtrees come last, so that the backup has the files of a moved directory at all times.
-  std::vector<PathView> subtrees;
-  for (const auto& [path, scope] : changes.paths()) {
-    if (scope == ChangeScope::subtree) subtrees.push_back(path);
-  }
-  const std::vector<Result<FileInfo>> found = trees_.source.fs().stat_many(trees_.ctx, subtrees);
-  const auto removed = std::ranges::stable_partition(items, [&](const Item& item) {
-    if (item.scope == ChangeScope::path) return true;
-    return found[static_cast<size_t>(std::ranges::lower_bound(subtrees, item.path.view()) - subtrees.begin())]
-        .has_value();
-  });
-  if (auto done = apply_recursively({items.begin(), removed.begin()}); !done) return done;
-  if (auto done = apply_recursively(removed); !done) return done;
-  if (changes.paths().contains(Path())) items.push_back({.scope = ChangeScope::subtree, .result = apply_all()});
-  Result<void> first;
-  const int64_t oldest_ns = std::exchange(changes, {}).oldest_ns();
-  for (const Item& item : items) {
-    if (!item.result) changes.add(item.path, item.scope, oldest_ns);
-    keep_first_error(first, item.result);
-  }
-  return first;
+  RAGFS_RETURN_IF_ERROR(copy_batch());
+  for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, {}));
+
+  RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
+  if (counts().lost_files <= kMaxSmallLossFiles) RAGFS_RETURN_IF_ERROR(pruner_.remove_lost());
+  return copy_blocked();
 }
 
-Result<void> Reconciler::apply_recursively(std::span<Item> items) {
-  for (size_t i = 0; i < items.size(); i += kBatchPaths) {
-    if (auto done = apply_batch(items.subspan(i, std::min(kBatchPaths, items.size() - i))); !done) return done;
-  }
-  for (Item& item : items) {
-    if (item.result && item.is_directory && item.scope == ChangeScope::subtree) item.result = apply_below(item.path);
-  }
-  return {};
+bool Reconciler::needs_comparison() const {
+  return counts().lost_files > kMaxSmallLossFiles && !round_.record().is_held();
 }
 
-Result<void> Reconciler::apply_all() {
+Result<void> Reconciler::apply_all(const ComparisonOptions& options) {
+  RAGFS_RETURN_IF_ERROR(load_attributes());
   trees_.backup.load_digests(trees_.ctx, trees_.target.fs());
-  // Also claims the entries that are equal already, so that their later changes are copied.
-  if (auto claimed = ownership_.claim_all(); !claimed) return claimed;
-  const Result<void> applied = apply_below(PathView());
-  if (applied) trees_.backup.digests().drop_unused();
+  Result<void> compared = compare_and_prune(options);
+  if (compared && round_.failed.empty()) trees_.backup.digests().drop_unused();
+  RAGFS_RETURN_IF_ERROR(round_.lease.renew());
   trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
-  return applied ? ownership_.release_unused() : applied;
+
+  // Trash expires only when no loss is suspected. A full backup needs the space to complete a comparison.
+  const bool may_expire = compared || (compared.error().code == ErrorCode::full && !is_large_loss());
+  if (may_expire && !round_.record().is_held()) {
+    RAGFS_RETURN_IF_ERROR(round_.trash.expire());
+    RAGFS_RETURN_IF_ERROR(round_.end_batch());
+    RAGFS_RETURN_IF_ERROR(trees_.primary.expire_own_trash(trees_.ctx, trees_.backup.options().trash_days));
+  }
+  return compared;
 }
 
-Result<void> Reconciler::apply_below(PathView root) {
-  Result<void> first;
-  std::vector<Item> batch;
-  const auto flush = [&] {
-    Result<void> done = batch.empty() ? Result<void>() : apply_batch(batch);
-    for (const Item& item : std::exchange(batch, {})) keep_first_error(first, item.result);
-    return done;
-  };
-  Result<void> done = trees_.compare(root, options_.read_all, [&](const ComparedPath& item) -> Result<void> {
-    if (options_.on_file && item.source != nullptr && !item.source->is_dir()) options_.on_file(item.source->size);
-    if (item.state == PathState::unreadable) keep_first_error(first, std::unexpected(*item.error));
-    const bool is_in_s3 = item.target != nullptr && trees_.target.fs().traits().object_store;
-    const bool has_two_kinds = is_in_s3 && item.target->aliased;
-    if (item.state == PathState::unreadable || (item.state == PathState::equal && !has_two_kinds)) return {};
-    if (item.state == PathState::extra) {
-      if (is_in_s3 && item.path.name().starts_with(s3::kUnreadablePrefix)) return {};  // no call can remove it
-      const OwnershipRecord& record = ownership_.record();
-      if (!record.owns(item.path) && record.owned_roots(item.path).empty()) return {};
-      if (auto safe = root.is_root() ? check_not_emptied(item.path) : Result<void>(); !safe) return safe;
+Result<void> Reconciler::load_attributes() {
+  RAGFS_ASSIGN_OR_RETURN(const bool exists, round_.attributes.load());
+  if (exists || stores_modes(trees_.target.fs())) return {};
+  // The ID was created with the primary's umask, like most of its files.
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo id, trees_.source.fs().stat(trees_.ctx, PathView::from_normal(kMirrorIdPath)));
+  RAGFS_RETURN_IF_ERROR(round_.lease.renew());
+  return round_.attributes.create(id.mode);
+}
+
+Result<void> Reconciler::compare_and_prune(const ComparisonOptions& options) {
+  RAGFS_ASSIGN_OR_RETURN(const Removals ended, round_.removals.read_ended(trees_.ctx));
+  Ownership ownership(round_);
+  RAGFS_RETURN_IF_ERROR(ownership.claim_all());  // also the equal entries, so that their later changes are copied
+  RAGFS_RETURN_IF_ERROR(compare(PathView(), options));
+  RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
+  RAGFS_RETURN_IF_ERROR(settle_loss());
+  RAGFS_RETURN_IF_ERROR(copy_blocked());
+  round_.removals.retire(trees_.ctx, ended, round_.unfinished);
+  return round_.failed.empty() ? ownership.release_unused() : Result<void>();
+}
+
+// --- Copying ---
+
+Result<void> Reconciler::compare(PathView root, const ComparisonOptions& options) {
+  Result<void> compared = trees_.compare(root, {.read_all = options.read_all}, [&](const ComparedPath& item) {
+    if (item.source != nullptr && !item.source->is_dir()) {
+      ++primary_files_;
+      if (item.target != nullptr) ++files_on_both_sides_;
+      if (options.on_file) options.on_file(item.source->size);
     }
-    const ChangeScope scope = item.state == PathState::extra ? ChangeScope::subtree : ChangeScope::path;
-    batch.push_back({Path(item.path), scope, has_two_kinds});
-    return batch.size() < kBatchPaths ? Result<void>() : flush();
+    return add_difference(item);
   });
-  if (!done && !root.is_root() && is_absence(done.error().code)) {  // it was removed or replaced meanwhile
-    requeue_(root, ChangeScope::subtree);
+  if (compared) return copy_batch();
+  if (root.is_root()) return compared;
+  const Change subtree{.scope = ChangeScope::subtree};
+  if (is_absence(compared.error().code)) {  // it was removed or replaced meanwhile
+    round_.repeat(root, subtree);
+  } else {
+    round_.note_failure(root, subtree, compared.error());
+  }
+  return copy_batch();
+}
+
+Result<void> Reconciler::add_difference(const ComparedPath& item) {
+  if (item.state == PathState::unreadable) {
+    round_.note_failure(item.path, {.scope = ChangeScope::subtree}, *item.error);
     return {};
   }
-  if (done) done = flush();
-  return done ? first : done;
+  const bool has_two_kinds = item.target != nullptr && item.target->aliased && trees_.target.fs().traits().object_store;
+  if (item.state == PathState::extra && !has_two_kinds) return pruner_.add(item.path, item.target->kind);
+  if (item.state == PathState::equal && !has_two_kinds && trees_.has_same_mode(item, round_.attributes)) return {};
+  return add_task({.path = Path(item.path), .has_two_kinds = has_two_kinds});
 }
 
-Result<void> Reconciler::check_not_emptied(PathView surplus) {
-  const OwnershipRecord& record = ownership_.record();
-  if (options_.force || is_primary_intact_ || !trees_.has_copies(record, surplus).value_or(true)) return {};
-  const Result<bool> was_emptied = trees_.was_primary_emptied(record);
-  if (!was_emptied) return std::unexpected(was_emptied.error());
-  if (*was_emptied) return reject_primary("is empty, or has lost all but a few new files");
-  is_primary_intact_ = true;
+Result<void> Reconciler::add_task(CopyTask task) {
+  batch_.push_back(std::move(task));
+  return batch_.size() < kMirrorBatchPaths ? Result<void>() : copy_batch();
+}
+
+Result<void> Reconciler::copy_batch() {
+  std::vector<CopyTask> tasks = std::exchange(batch_, {});
+  RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
+  for (const CopyTask& task : tasks) RAGFS_RETURN_IF_ERROR(follow_up(task));
   return {};
 }
 
-Result<void> Reconciler::apply_batch(std::span<Item> items) {
-  std::vector<PathView> paths;
-  for (const Item& item : items) paths.push_back(item.path);
-  if (auto claimed = ownership_.claim(paths); !claimed) return claimed;
-  if (trees_.target.fs().traits().object_store) replace_files_above(paths);
-  std::atomic<size_t> next{0};
-  const auto work = [&] {
-    const InterruptScope until_cancelled([&] { return trees_.ctx.should_stop(); });
-    for (size_t i = next++; i < items.size(); i = next++) items[i].result = reconcile(items[i]);
-  };
-  ThreadPool helpers({.name = "ragfs-mirror-io", .max_threads = kCopyThreads - 1}, work);
-  for (size_t i = 1; i < std::min(kCopyThreads, items.size()); ++i) (void)helpers.wake();  // work() needs no helper
-  work();
-  helpers.stop();
-  // An item can fail because it ran before that of its parent, or was created after claim(). Repeat it in order.
-  const auto has_raced = [](const Item& item) {
-    if (item.result) return false;
-    const ErrorCode code = item.result.error().code;
-    return is_absence(code) || code == ErrorCode::already_exists || code == ErrorCode::directory_not_empty;
-  };
-  if (std::ranges::none_of(items, has_raced)) return {};
-  if (auto claimed = ownership_.claim(paths); !claimed) return claimed;
-  for (Item& item : items) {
-    if (has_raced(item)) item.result = reconcile(item);
+Result<void> Reconciler::follow_up(const CopyTask& task) {
+  if (!task.outcome) {
+    round_.note_failure(task.path, task.change, task.outcome.error());
+    if (!task.copy) has_uncopied_paths_ = true;
+    return {};
+  }
+  switch (*task.outcome) {
+    case CopyOutcome::file: return {};
+    case CopyOutcome::directory:
+      if (task.change.scope == ChangeScope::subtree) subtrees_.push_back(task.path);
+      return {};
+    case CopyOutcome::blocked: blocked_.add(task.path, task.change); break;
+    case CopyOutcome::vanished: pruner_.explain(task.path); break;
+    case CopyOutcome::absent:
+      // In an object store, a directory can disappear with its last entry.
+      if (!task.copy) round_.enqueue(task.path.view().parent(), {});
+      if (task.has_two_kinds) round_.repeat(task.path, {.scope = ChangeScope::subtree});  // for the other kind
+      break;
+  }
+  return task.copy ? pruner_.add(task.path, task.copy->kind) : Result<void>();
+}
+
+Result<void> Reconciler::copy_blocked() {
+  std::vector<CopyTask> tasks;
+  for (const auto& [path, change] : blocked_.paths()) tasks.push_back({Path(PathView::from_normal(path)), change});
+  RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
+  for (CopyTask& task : tasks) {
+    if (task.outcome == CopyOutcome::blocked) {
+      task.outcome = fail(ErrorCode::already_exists,
+                          fmt::format("{}: the backup has a directory there, with lost files or with data that the "
+                                      "mirror did not write; rename one of the two",
+                                      task.path.text()));
+    }
+    if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
   }
   return {};
 }
 
-void Reconciler::replace_files_above(std::span<const PathView> paths) const {
-  std::set<PathView> owned;
-  for (const PathView path : paths) {
-    for (PathView dir = path.parent(); ownership_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
-  }
-  const std::vector<PathView> ancestors(owned.begin(), owned.end());
-  const std::vector<Result<FileInfo>> copies = trees_.target.fs().stat_many(trees_.ctx, ancestors);
-  for (size_t i = 0; i < ancestors.size(); ++i) {
-    if (!copies[i] || copies[i]->is_dir()) continue;
-    Item item{Path(ancestors[i])};
-    if (!reconcile(item)) requeue_(item.path, ChangeScope::path);
-  }
+// --- Lost files ---
+
+bool Reconciler::is_large_loss() const {
+  const uint64_t lost = counts().lost_files;
+  if (lost > kMaxAcceptedLossFiles) return true;
+  if (lost > 0 && primary_files_ == 0) return true;  // however small the tree was
+  return lost > kMaxSmallLossFiles && lost * 10 > files_on_both_sides_ + counts().surplus_files;
 }
 
-// --- One path ---
-
-Result<void> Reconciler::reconcile(Item& item) const try {
-  if (trees_.ctx.should_stop()) return fail_at(ErrorCode::timeout, item.path);
-  const Result<State> before = state_of(item.path);
-  if (!before) return std::unexpected(before.error());
-  item.is_directory = before->kind == FileKind::directory;
-  Result<void> stored = store(item, *before);
-  const Result<State> after = state_of(item.path);
-  if (!after) return std::unexpected(after.error());
-  if (*after != *before) requeue_(item.path, item.is_directory ? item.scope : ChangeScope::subtree);
-  if (!stored) return after->kind == before->kind ? stored : Result<void>();
-  // In an object store, a directory can disappear with its last entry.
-  if (!after->kind) requeue_(item.path.view().parent(), ChangeScope::path);
-  ++trees_.counters.steps;
-  return {};
-} catch (const std::bad_alloc&) {
-  return fail(ErrorCode::too_large, fmt::format("{}: not enough memory to copy it", item.path.text()));
-}
-
-Result<Reconciler::State> Reconciler::state_of(PathView path) const {
-  const Result<std::optional<FileInfo>> info = trees_.find(trees_.source, path);
-  if (!info) return std::unexpected(info.error());
-  if (!*info || (*info)->kind == FileKind::other) return State();
-  if ((*info)->is_dir()) return State{.kind = FileKind::directory, .mode = (*info)->mode};
-  return State{FileKind::file, (*info)->mode, (*info)->size, (*info)->mtime_ns, (*info)->version_hash};
-}
-
-Result<void> Reconciler::store(const Item& item, const State& state) const {
-  const Context& ctx = trees_.ctx;
-  const PathView path = item.path;
-  FileSystem& backup = trees_.target.fs();
-  const bool is_owned = ownership_.record().owns(path);
-  const bool is_shared = ownership_.record().is_shared(path);
-  if (!is_owned && !is_shared && !state.kind) return {};
-  const Result<std::optional<FileInfo>> old = trees_.find(trees_.target, path);
-  if (!old)
-    return !state.kind && old.error().code == ErrorCode::invalid_path ? Result<void>() : std::unexpected(old.error());
-  if (is_shared && *old && (*old)->is_dir()) return store_shared(item, state);
-  if (!is_owned) return state.kind ? not_owned(ownership_.record().boundary(path)) : Result<void>();
-  if (*old && (*old)->kind == FileKind::other) return state.kind ? not_owned(path) : Result<void>();
-  const bool has_same_kind = *old && (*old)->kind == state.kind && (item.is_directory || !item.has_two_kinds);
-  if (*old && !has_same_kind) {
-    // After state_of(), because a path is also absent from a disk that has just been unmounted.
-    if (auto same = ownership_.check_primary(); !same) return same;
-    ChangeScope scope = item.scope;
-    if (state.kind) scope = item.is_directory ? ChangeScope::path : ChangeScope::subtree;
-    if (auto removed = remove_owned(path, scope); !removed) return removed;
+Result<void> Reconciler::settle_loss() {
+  if (round_.record().is_held()) {
+    if (round_.authority < Authority::repairing) return {};
+    RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
+    RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
+    return pruner_.remove_lost();  // only directories are left if the hold has ended
   }
-  if (!state.kind) return {};
-  if (!*old && !backup.traits().implicit_directories) {
-    if (Result<void> created = backup.ensure_parent_dirs(ctx, path, kDefaultDirMode); !created) return created;
+  for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
+    OneShotEvent().wait_until(Deadline::in_ms(kLossRecheckPauseMs));
+    RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
   }
-  if (!item.is_directory) {
-    if (auto copied = copy_file(path, has_same_kind); !copied) return copied;
-  } else if (!has_same_kind) {
-    Result<void> created = backup.mkdir(ctx, path, kDefaultDirMode);
-    if (!created && created.error().code != ErrorCode::already_exists) return created;
-  }
-  // Keeps a private file private. The mirror must remain able to replace it, and not every disk stores modes.
-  const uint32_t mode = (state.mode & 0777) | (item.is_directory ? 0700 : 0600);
-  const uint32_t default_mode = item.is_directory ? kDefaultDirMode : kDefaultFileMode;
-  const bool has_modes = !backup.traits().object_store && !trees_.source.fs().traits().object_store;
-  if (has_modes && mode != (has_same_kind ? (*old)->mode : default_mode)) (void)backup.chmod(ctx, path, mode);
-  return {};
+  if (is_large_loss()) return set_hold(counts().lost_files);
+  // Another program may have renamed the lost files to paths that could not be copied.
+  return has_uncopied_paths_ ? Result<void>() : pruner_.remove_lost();
 }
 
-Result<void> Reconciler::store_shared(const Item& item, const State& state) const {
-  if (item.is_directory || (!state.kind && item.scope == ChangeScope::path)) return {};
-  if (auto same = ownership_.check_primary(); !same) return same;
-  for (const Path& root : ownership_.record().owned_roots(item.path)) {
-    const Result<std::optional<FileInfo>> copy = trees_.find(trees_.target, root);
-    if (!copy) return std::unexpected(copy.error());
-    if (!*copy || (*copy)->kind == FileKind::other) continue;
-    if (auto removed = remove_owned(root, ChangeScope::subtree); !removed) return removed;
-  }
-  return state.kind ? not_owned(item.path) : Result<void>();
-}
-
-Result<void> Reconciler::copy_file(PathView path, bool replaces_file) const {
-  const Result<DataSource> content = trees_.source.open(trees_.ctx, path);
-  if (!content) return std::unexpected(content.error());
-  RAGFS_PAUSE_POINT("mirror.read");
-  const auto read = [&](uint64_t offset, uint64_t size) {
-    ++trees_.counters.steps;
-    return content->read(offset, size);
-  };
-  // store() has just looked at the path, so an object store need not repeat these checks.
-  Context ctx = trees_.ctx;
-  ctx.expects_no_directory = true;
-  ctx.expects_parent = replaces_file;
-  const Result<WriteResult> written = trees_.target.write(ctx, path, {content->size, read});
-  if (!written) return std::unexpected(written.error());
-  ++trees_.counters.copied;
-  return {};
-}
-
-Result<void> Reconciler::remove_owned(PathView path, ChangeScope scope) const {
-  FileSystem& backup = trees_.target.fs();
-  const bool removes_all = scope == ChangeScope::subtree;
-  Result<void> removed = removes_all ? backup.remove_all(trees_.ctx, path) : backup.remove(trees_.ctx, path);
-  if (removed) ++trees_.counters.removed;
-  if (removed || is_absence(removed.error().code)) return {};
-  return !removes_all && removed.error().code == ErrorCode::directory_not_empty ? Result<void>() : removed;
+Result<void> Reconciler::set_hold(uint64_t lost_files) {
+  return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
+    if (!record.is_held()) record.header.held_at_ns = Clock::system().wall_ns();
+    if (lost_files == 0) record.header.held_at_ns = 0;
+    record.header.lost_files = lost_files;
+    return {};
+  });
 }
 
 }  // namespace ragfs

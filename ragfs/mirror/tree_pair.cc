@@ -1,76 +1,66 @@
 #include "ragfs/mirror/tree_pair.h"
 
-#include <algorithm>
-#include <functional>
-
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
-namespace {
 
-using FilePredicate = std::function<bool(const FileInfo&)>;
-
-// Whether a file below `root` matches. A path that is not included is skipped with everything below it.
-Result<bool> any_file(WalkSource& listings, PathView root, const std::function<bool(PathView)>& is_included,
-                      const FilePredicate& matches) {
-  bool found = false;
-  WalkRules rules{.on_unreadable = [](PathView) {}};
-  rules.enter = [&](const WalkItem& item) { return is_included(item.path); };
-  const Result<void> walked = walk(listings, root, rules, [&](const WalkItem& item) -> Result<bool> {
-    found = item.info->kind == FileKind::file && is_included(item.path) && matches(*item.info);
-    return !found;
-  });
-  if (!walked) return std::unexpected(walked.error());
-  return found;
-}
-
-Result<bool> any_copy(const TreePair& trees, const OwnershipRecord& record, PathView root,
-                      const FilePredicate& matches) {
-  WalkSource listings(trees.target.fs(), trees.ctx);
-  const auto is_included = [&](PathView path) {
-    return (record.owns(path) || record.is_shared(path)) && !trees.primary.is_excluded(path);
-  };
-  return any_file(listings, root, is_included, matches);
-}
-
-}  // namespace
-
-Result<void> TreePair::compare(PathView root, bool read_all, const CompareVisitor& visit) const {
-  const CompareOptions options{.exclude = [&](PathView path) { return primary.is_excluded(path); },
-                               .read_all = read_all};
-  return compare_trees(ctx, source, target, root, options, [&](const ComparedPath& item) {
+Result<void> TreePair::compare(PathView root, CompareOptions options, const CompareVisitor& visit) const {
+  options.exclude = [&](PathView path) { return primary.is_excluded(path); };
+  return compare_trees(ctx, source, target, root, options, [&](const ComparedPath& item) -> Result<void> {
     ++counters.steps;
     const bool is_missing_directory = item.state == PathState::missing && item.source->is_dir();
-    return is_missing_directory && !backup.options().has_empty_directories ? Result<void>() : visit(item);
+    if (!is_missing_directory || backup.options().has_empty_directories) return visit(item);
+    if (options.on_skipped) options.on_skipped(item.path, *item.source);
+    return {};
   });
 }
 
 Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) const {
   if (!record.owns(root) && record.owned_roots(root).empty()) return false;
-  Result<bool> found = any_copy(*this, record, root, [](const FileInfo&) { return true; });
-  if (found || !is_absence(found.error().code)) return found;
-  return found.error().code == ErrorCode::not_a_directory;
+  const auto is_included = [&](const WalkItem& item) {
+    return (record.owns(item.path) || record.is_shared(item.path)) && !primary.is_excluded(item.path);
+  };
+  bool found = false;
+  WalkSource listings(target.fs(), ctx);
+  const WalkRules rules{.enter = is_included, .on_unreadable = [](PathView) {}};
+  const Result<void> walked = walk(listings, root, rules, [&](const WalkItem& item) -> Result<bool> {
+    found = item.info->kind == FileKind::file && is_included(item);
+    return !found;
+  });
+  if (walked) return found;
+  if (is_absence(walked.error().code)) return walked.error().code == ErrorCode::not_a_directory;
+  return std::unexpected(walked.error());
 }
 
-// A copy that is older than every file of the primary has lost its original. One old file in the primary is thus enough
-// to make a large deletion count as deliberate.
-Result<bool> TreePair::was_primary_emptied(const OwnershipRecord& record) const {
-  constexpr uint64_t kMaxLostPerFile = 10;
-  uint64_t files = 0;
-  int64_t oldest_ns = INT64_MAX;
-  WalkSource listings(source.fs(), ctx);
-  const auto is_included = [&](PathView path) { return !primary.is_excluded(path); };
-  Result<bool> counted = any_file(listings, PathView(), is_included, [&](const FileInfo& original) {
-    ++files;
-    oldest_ns = std::min(oldest_ns, original.mtime_ns);
-    return false;
+Result<bool> TreePair::primary_has_all_copies(const OwnershipRecord& record) const {
+  if (record.owned_roots().empty()) return true;
+  bool lacks_copy = false;
+  const Result<void> compared = compare(PathView(), {}, [&](const ComparedPath& item) -> Result<void> {
+    if (item.state == PathState::equal || item.state == PathState::missing) return {};
+    RAGFS_ASSIGN_OR_RETURN(lacks_copy, has_copies(record, item.path));
+    return lacks_copy ? fail_at(ErrorCode::cancelled, item.path) : Result<void>();  // ends the comparison
   });
-  if (!counted) return counted;
-  const int64_t rounding_ns = target.fs().traits().object_store ? 1'000'000'000 : 0;
-  uint64_t lost = 0;
-  return any_copy(*this, record, PathView(), [&](const FileInfo& copy) {
-    return copy.mtime_ns + rounding_ns < oldest_ns && ++lost > kMaxLostPerFile * files;
-  });
+  if (lacks_copy) return false;
+  RAGFS_RETURN_IF_ERROR(compared);
+  return true;
+}
+
+bool TreePair::has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const {
+  if (!stores_modes(source.fs())) return true;
+  return (item.source->mode & kCopiedModeBits) == attributes.mode_of(item.path, *item.target);
+}
+
+Result<std::optional<FileInfo>> TreePair::find_original(PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> original, find(source, path));
+  if (original && original->kind == FileKind::other) original.reset();
+  return original;
+}
+
+Result<std::optional<FileInfo>> TreePair::find_copy(PathView path) const {
+  Result<std::optional<FileInfo>> copy = find(target, path);
+  if (!copy && copy.error().code == ErrorCode::invalid_path) return std::optional<FileInfo>();
+  return copy;
 }
 
 Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathView path) const {

@@ -10,7 +10,9 @@
 #include <string>
 
 #include "ragfs/fs/tree_compare.h"
+#include "ragfs/mirror/attribute_table.h"
 #include "ragfs/mirror/backup_store.h"
+#include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/primary_store.h"
 
 namespace ragfs {
@@ -21,24 +23,30 @@ struct MirrorCounters {
   std::atomic<uint64_t> steps{0};  // grows while a copy or a comparison makes progress
 };
 
-// Borrows everything but `backup_files`.
+// Borrows everything but `copies`.
 struct TreePair {
   // compare_trees() without the excluded paths.
-  Result<void> compare(PathView root, bool read_all, const CompareVisitor& visit) const;
+  Result<void> compare(PathView root, CompareOptions options, const CompareVisitor& visit) const;
   // Whether the backup has an owned file at or below `root`.
   Result<bool> has_copies(const OwnershipRecord& record, PathView root) const;
-  // Whether the primary seems to have lost all its files, even if a few were written since. Lists both trees.
-  Result<bool> was_primary_emptied(const OwnershipRecord& record) const;
+  // Whether the primary has every owned file of the backup, with the same contents. Compares both trees.
+  Result<bool> primary_has_all_copies(const OwnershipRecord& record) const;
+  // Whether a restore would give the original its mode. `item` must exist on both sides.
+  bool has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const;
   // Like stat(), but returns nullopt for a missing path, and FileKind::other for one that contains a symlink.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
+  // find() in the primary. Symlinks and special files count as missing.
+  Result<std::optional<FileInfo>> find_original(PathView path) const;
+  // find() in the backup. A path that it cannot store counts as missing.
+  Result<std::optional<FileInfo>> find_copy(PathView path) const;
 
   const Context& ctx;
   const PrimaryStore& primary;
   BackupStore& backup;
   MirrorCounters& counters;
-  const std::shared_ptr<FileSystem> backup_files;
+  const StoredTree copies;
   const ComparedTree source{primary.files(), backup.digests(), "primary"};
-  const ComparedTree target{*backup_files, backup.digests(), "backup"};
+  const ComparedTree target{*copies.plain, backup.digests(), "backup"};
 };
 
 }  // namespace ragfs

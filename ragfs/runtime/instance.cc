@@ -15,6 +15,8 @@
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/locks/path_lock_file_system.h"
+#include "ragfs/mirror/mirrored_file_system.h"
+#include "ragfs/mirror/promotion.h"
 #include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/mirrors.h"
@@ -172,8 +174,11 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   if (!encrypted) return std::unexpected(std::move(encrypted.error()));
   const auto mirrors = open_mirrors(mount, keys, log_);
   if (!mirrors) return std::unexpected(mirrors.error());
+  std::shared_ptr<FileSystem> files = *std::move(encrypted);
+  const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
+  if (may_be_backup || !mirrors->empty()) files = with_promotion(std::move(files), uncached);
   cache()->add(mount);
-  Result<void> added = mounts_.add(mount, with_mirrors(*std::move(encrypted), *mirrors), *mirrors);
+  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), *mirrors), *mirrors);
   if (!added) cache()->remove(*mount.cache);
   if (added) std::ranges::for_each(*mirrors, &Mirror::start);
   return added;
@@ -212,6 +217,12 @@ void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
 }
 
 std::vector<MountStatus> Instance::mounts() const { return mounts_.statuses(); }
+
+Result<StoredTree> Instance::stored_tree(const MountStatus& mount) const {
+  const std::shared_ptr<Backend> backend = mount.backend.lock();
+  if (backend == nullptr) return fail(ErrorCode::mount_point_not_found, mount.path);
+  return open_stored_tree(backend, mount.may_encrypt ? keys_ : nullptr, PathView::from_normal(mount.path));
+}
 
 bool Instance::reads_whole(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);

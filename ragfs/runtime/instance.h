@@ -66,6 +66,8 @@ class Instance {
   std::vector<MountedBackend> backends() const;
   // The mirrors of all mounts, one for each backup.
   std::vector<std::shared_ptr<Mirror>> mirrors() const { return mounts_.mirrors(); }
+  // The storage of a mount without its cache, including its trash. Errors: those of with_encryption().
+  Result<StoredTree> stored_tree(const MountStatus& mount) const;
   // Warnings of the backends, each prefixed with its mount path.
   std::vector<std::string> backend_warnings() const;
   // True if the mount that contains `path` reads the whole file even for a range, as an encrypted mount does.

@@ -18,6 +18,7 @@
 namespace ragfs {
 
 class Mirror;
+struct StoredTree;
 
 // The place where a backend keeps its data.
 enum class Storage : uint8_t { memory, directory, sqlite, database_server, s3, redis, custom };
@@ -31,6 +32,7 @@ struct MountStatus {
   Storage storage = Storage::memory;
   uint64_t id = 0;                 // differs from that of every earlier mount of this instance; never 0
   std::weak_ptr<Backend> backend;  // without the layers around it
+  bool may_encrypt = false;        // it is encrypted if the instance has a root key
 };
 
 // Statistics of the calls to one mount, including cache hits.

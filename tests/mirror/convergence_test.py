@@ -3,7 +3,7 @@
 import pytest
 
 from hosts import Host
-from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
+from mirrored import TIMEOUT_S, Directory, assert_converges, command, files_of
 from support import stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
@@ -98,9 +98,18 @@ def test_backups_are_added_removed_and_emptied(pair, start, seed):
     process.stop()
     assert_converges(primary, second)
     assert files_of(first) == before
-    start(primary, first, **PERIODIC).wait_until_copied()
+    process = start(primary, first)
+    process.wait_until_copied()
+    if process.metric("held_files") > 0:  # nothing has recorded the removals while it was not a backup
+        command(pair, "backup", "verify", "--repair", "--force")
+    process.stop()
     assert_converges(primary, first)
     first.clear()
+    process = start(primary, first)
+    process.wait_for_problem("unmounted, emptied or replaced")
+    assert not first.stored()
+    command(pair, "backup", "verify", "--repair", "--force")
+    process.wait_until_healthy()
     assert_converges(primary, first)
     assert not first.encrypted or wait_until(lambda: first.stored().get("backend_meta.json"))
 

@@ -3,83 +3,20 @@
 
 #include <fmt/format.h>
 
-#include <chrono>
 #include <map>
 #include <random>
 #include <thread>
 
 #include "ragfs/config/loader.h"
-#include "ragfs/fs/names.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/mirrored_file_system.h"
-#include "tests/support/eventually.h"
+#include "tests/mirror/mirroring.h"
 #include "tests/support/fake_file_system.h"
 #include "tests/support/hooks/pause_points.h"
-#include "tests/support/local_tree.h"
 #include "tests/support/seed.h"
 
 namespace ragfs {
 namespace {
-
-namespace host = std::filesystem;
-using HostFiles = std::map<std::string, std::string>;
-
-class Mirroring : public LocalTestTree {
- protected:
-  void SetUp() override {
-    LocalTestTree::SetUp();
-    backup = base / "backup";
-    host::create_directory(backup);
-    config = Config::for_root(root);
-    config.cache.enabled = false;
-    config.log.level = "off";
-    config.mounts[0].backups = {{.type = "localfs", .local_dir = backup, .name = "b"}};
-  }
-
-  static void plant(const host::path& dir, const HostFiles& contents) {
-    for (const auto& [name, text] : contents) {
-      host::create_directories((dir / name).parent_path());
-      host_write(dir / name, text);
-    }
-  }
-  static HostFiles files_in(const host::path& dir) {
-    HostFiles found;
-    for (const auto& entry : host::recursive_directory_iterator(dir)) {
-      const std::string name = entry.path().lexically_relative(dir);
-      if (entry.is_regular_file() && !is_internal_name(name) && name != "backend_meta.json")
-        found[name] = host_read(entry);
-    }
-    return found;
-  }
-  static Mirror& mirror_of(const Instance& instance) { return *instance.mirrors().at(0); }
-  static bool catches_up(const Instance& instance) {
-    return eventually([&] { return mirror_of(instance).status().pending == 0; });
-  }
-  static bool reports(const Instance& instance, std::string_view error) {
-    return eventually([&] { return mirror_of(instance).status().error.contains(error); });
-  }
-
-  std::unique_ptr<Instance> server() { return Instance::open(config).value(); }
-  std::unique_ptr<Instance> command() {
-    Config short_lived = config;
-    short_lived.mounts[0].watch = false;
-    return Instance::open(short_lived).value();
-  }
-  std::string repair(bool force = false) { return kind(mirror_of(*command()).synchronize(ctx, force)); }
-  std::map<std::string, BackupProblem> problems() {
-    std::map<std::string, BackupProblem> found;
-    const auto add = [&](PathView path, BackupProblem problem) { found.emplace(path.text(), problem); };
-    EXPECT_EQ(kind(mirror_of(*command()).verify(ctx, {.on_problem = add})), "ok");
-    return found;
-  }
-  bool store(Instance& instance, std::string_view path, std::string_view text) {
-    return instance.fs().ensure_parent_dirs(ctx, P(path), kDefaultDirMode) &&
-           instance.fs().write(ctx, P(path), text, 0, WriteFlag::create);
-  }
-
-  host::path backup;
-  Config config;
-};
 
 TEST_F(Mirroring, CommandCopiesOnlyItsOwnChangesBeforeItExits) {
   plant(root, {{"old", "1"}});
@@ -134,7 +71,7 @@ TEST_F(Mirroring, RepairsItsLateCopyOfAnOldState) {
   EXPECT_EQ(host_read(backup / "f"), "newer");
 }
 
-TEST_F(Mirroring, FillsABackupThatWasMissingOrEmptied) {
+TEST_F(Mirroring, FillsANewBackupButAnEmptiedOneOnlyOnRequest) {
   host::remove(backup);
   const auto instance = server();
   ASSERT_TRUE(store(*instance, "/a/f", "1"));
@@ -143,6 +80,10 @@ TEST_F(Mirroring, FillsABackupThatWasMissingOrEmptied) {
   ASSERT_TRUE(catches_up(*instance));
   for (const std::string& name : host_names(backup)) host::remove_all(backup / name);
   ASSERT_TRUE(store(*instance, "/g", "2"));
+  ASSERT_TRUE(reports(*instance, "unmounted, emptied or replaced"));
+  EXPECT_EQ(repair(), "invalid_operation");
+  EXPECT_TRUE(host::is_empty(backup));
+  EXPECT_EQ(repair(/*force=*/true), "ok");
   ASSERT_TRUE(catches_up(*instance));
   EXPECT_EQ(files_in(backup), files_in(root));
   EXPECT_EQ(mirror_of(*instance).status().error, "");
@@ -153,8 +94,7 @@ TEST_F(Mirroring, ComparesTheTreesAfterAnOverflow) {
   const auto pause = PausePoints::arm("mirror.read");
   ASSERT_TRUE(store(*instance, "/first", "1"));
   ASSERT_TRUE(pause->wait_for_arrival());
-  for (size_t i = 0; i < 2 * ChangeSet::kMaxPaths; ++i)
-    mirror_of(*instance).add_change(P(fmt::format("/d/{}", i)), ChangeScope::path);
+  for (size_t i = 0; i < 2 * ChangeSet::kMaxPaths; ++i) mirror_of(*instance).add_change(P(fmt::format("/d/{}", i)), {});
   ASSERT_TRUE(store(*instance, "/last", "2"));
   EXPECT_LE(mirror_of(*instance).status().pending, ChangeSet::kMaxPaths + 2);
   pause->release();
@@ -206,27 +146,13 @@ TEST_F(Mirroring, KeepsLaterAdditionsToASharedDirectory) {
   EXPECT_TRUE(problems().empty());
 }
 
-TEST_F(Mirroring, KeepsTheBackupOfAnEmptiedPrimaryThatHasItsIdAndANewFile) {
-  for (int i = 0; i < 11; ++i) plant(root, {{fmt::format("a/{}", i), "1"}});
-  ASSERT_EQ(repair(), "ok");
-  host::remove_all(root / "a");
-  plant(root, {{"a/f", "2"}});
-  const auto now = host::last_write_time(root / "a/f");
-  host::last_write_time(root / "a/f", now + std::chrono::hours(1));
-  EXPECT_EQ(repair(), "invalid_operation");
-  EXPECT_EQ(files_in(backup).size(), 11U);
-  host::last_write_time(root / "a/f", now - std::chrono::hours(1));  // it has survived a deletion
-  EXPECT_EQ(repair(), "ok");
-  EXPECT_EQ(files_in(backup), files_in(root));
-}
-
 TEST_F(Mirroring, CopiesTheTargetOfASymlinkButNoLink) {
   plant(root, {{"real/f", "1"}});
   host::create_directory_symlink("real", root / "link");
   host::create_directory_symlink(base, root / "outside");
   const auto instance = command();
   ASSERT_TRUE(store(*instance, "/link/f", "2"));
-  mirror_of(*instance).add_change(P("/outside"), ChangeScope::subtree);
+  mirror_of(*instance).add_change(P("/outside"), {ChangeScope::subtree});
   ASSERT_TRUE(catches_up(*instance));
   EXPECT_EQ(files_in(backup), (HostFiles{{"real/f", "2"}}));
 }
@@ -246,7 +172,7 @@ TEST_F(Mirroring, KeepsTheBackupOfAnEmptyOrReplacedPrimary) {
   plant(root, data);
   ASSERT_EQ(repair(), "ok");
   host::remove_all(root / "a");
-  EXPECT_TRUE(reports(*server(), "the primary is empty"));
+  EXPECT_EQ(repair(), "invalid_operation");
   host::remove_all(root);
   host::create_directory(root);
   ASSERT_TRUE(store(*command(), "/a/f", "an application starts anew"));
@@ -306,9 +232,12 @@ TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
   const auto paths_reported_after = [&](ErrorCode code) {
     const auto primary = std::make_shared<FakeFileSystem>();
     primary->set_hook([code](std::string_view, PathView) { return std::optional(fail(code, "stopped").error()); });
-    int paths = 0;
-    MirroredFileSystem mirrored(primary, [&](PathView, ChangeScope) { ++paths; });
-    EXPECT_FALSE(mirrored.rename(ctx, P("/from"), P("/to")).has_value());
+    const auto instance = command();
+    mirror_of(*instance).begin_restore();  // keeps the paths in the queue
+    EXPECT_FALSE(with_mirrors(primary, instance->mirrors())->rename(ctx, P("/from"), P("/to")).has_value());
+    const auto paths = static_cast<int>(mirror_of(*instance).status().pending);
+    EXPECT_EQ(mirror_of(*instance).removals().own_ended().empty(), paths == 0);
+    EXPECT_EQ(kind(mirror_of(*instance).end_restore(ctx)), "ok");
     return paths;
   };
   EXPECT_EQ(paths_reported_after(ErrorCode::lock_conflict), 2);
@@ -317,13 +246,15 @@ TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
 }
 
 TEST_F(Mirroring, ReadsTheKeysOfOvConf) {
-  const auto parsed = parse_config(R"({"storage": {"workspace": "/srv/ov", "agfs": {"backups": {"items": [
+  const auto parsed = parse_config(R"({"storage": {"workspace": "/srv/ov", "agfs": {"backups": {
+      "trash_days": 0, "items": [
       {"name": "near", "backend": "local", "encryption": {"enabled": false}},
       {"name": "far", "backend": "s3", "params": {"bucket": "b", "access_key": "k", "secret_key": "s"}}]}}}})",
                                    "ov.conf");
   ASSERT_TRUE(parsed) << parsed.error().message;
   const std::vector<MountConfig>& backups = parsed->mounts.at(0).backups;
   EXPECT_EQ(backups.at(0).local_dir, "/srv/ov/_backups/near");
+  EXPECT_EQ(parsed->mounts.at(0).backup_trash_days, 0);
   EXPECT_FALSE(backups.at(0).encrypted);
   EXPECT_EQ(backups.at(1).s3.bucket, "b");
   EXPECT_EQ(backups.at(1).s3.given_secret_access_key, "s");

@@ -21,7 +21,7 @@ from xml.etree import ElementTree
 
 from hosts import Link
 from s3_servers import KEY, SECRET
-from support import wait_until
+from support import BUILD, wait_until
 from workers import OURS, worker_env
 
 ROOT_KEY = bytes(range(32))
@@ -78,6 +78,14 @@ class Process:
         assert wait_until(lambda: self.metric("last_comparison_timestamp_seconds") > 0
                           and self.metric("pending_events") == 0, TIMEOUT_S), self("health")
 
+    def wait_for_problem(self, text: str) -> None:
+        assert wait_until(lambda: text in json.dumps(self("health")), TIMEOUT_S), self("health")
+        assert self("health")["status"] == "degraded" and self.metric("failing") == 1
+
+    def wait_until_healthy(self) -> None:
+        assert wait_until(lambda: self.metric("failing") == 0, TIMEOUT_S), self("health")
+        self.wait_until_copied()
+
     def stop(self) -> None:
         self("close")
         self.child.stdin.close()
@@ -95,19 +103,41 @@ class Process:
         self.child.wait()
 
 
-class Directory:
+class Storage:
+    """A subclass has names() and get(), `parameters` for the Python module, and `settings` for a YAML file."""
+
+    def stored(self, is_wanted=lambda name: True) -> dict[str, bytes]:
+        """Leaves out the files that a mirror removes meanwhile."""
+        files = {}
+        for name in filter(is_wanted, self.names()):
+            try:
+                files[name] = self.get(name)
+            except (FileNotFoundError, urllib.error.HTTPError) as error:
+                assert getattr(error, "code", 404) == 404
+        return files
+
+
+class Directory(Storage):
     plugin = "localfs"
 
     def __init__(self, encrypted: bool = False):
         self.name, self.encrypted, self.path = uuid.uuid4().hex, encrypted, Path(tempfile.mkdtemp())
         self.parameters = {"local_dir": str(self.path)}
+        self.settings = self.parameters
 
-    def stored(self) -> dict[str, bytes]:
-        return {str(path.relative_to(self.path)): path.read_bytes() for path in self.path.rglob("*") if path.is_file()}
+    def names(self) -> list[str]:
+        return [os.path.relpath(f"{folder}/{file}", self.path) for folder, _, files in os.walk(self.path)
+                for file in files]
+
+    def get(self, name: str) -> bytes:
+        return (self.path / name).read_bytes()
 
     def put(self, name: str, data: bytes) -> None:
         (self.path / name).parent.mkdir(parents=True, exist_ok=True)
         (self.path / name).write_bytes(data)
+
+    def delete(self, name: str) -> None:
+        (self.path / name).unlink()
 
     def clear(self) -> None:
         trash = Path(tempfile.mkdtemp())
@@ -126,7 +156,7 @@ class Directory:
         os.rename(saved, self.path)
 
 
-class Prefix:
+class Prefix(Storage):
     """A new prefix of a public bucket. RAGFS reaches it through `link`."""
 
     plugin = "s3fs"
@@ -136,6 +166,7 @@ class Prefix:
         self.parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{link.port}",
                            "prefix": self.name, "access_key_id": KEY, "secret_access_key": SECRET,
                            "use_path_style": True, "normalize_encoding_chars": "", "directory_marker_mode": "empty"}
+        self.settings = {"s3": {key: value for key, value in self.parameters.items() if "access_key" not in key}}
 
     def _request(self, method: str, name: str, data: bytes | None = None) -> bytes:
         url = f"{self._bucket}/{self.name}/{urllib.parse.quote(name)}"
@@ -150,21 +181,45 @@ class Prefix:
         rest = self._names(keys[-1]) if page.findtext("{*}IsTruncated") == "true" else []
         return [key.partition("/")[2] for key in keys] + rest
 
-    def stored(self) -> dict[str, bytes]:
-        return {name: self._request("GET", name) for name in self._names() if name and not name.endswith("/")}
+    def names(self) -> list[str]:
+        return [name for name in self._names() if name and not name.endswith("/")]
+
+    def get(self, name: str) -> bytes:
+        return self._request("GET", name)
 
     def put(self, name: str, data: bytes) -> None:
         self._request("PUT", name, data)
 
+    def delete(self, name: str) -> None:
+        self._request("DELETE", name)
+
     def clear(self) -> None:
         for name in self._names():
-            self._request("DELETE", name)
+            self.delete(name)
 
     @contextlib.contextmanager
     def outage(self):
         self.link.cut()
         yield
         self.link.heal()
+
+
+def command(storages, *arguments, code: int | None = 0) -> str:
+    """Runs `ragfs` on the first of `storages`, with the others as its backups. Returns both outputs."""
+    primary, *backups = storages
+    mount = {"path": "/local", "type": primary.plugin, **primary.settings}
+    for backup in backups:
+        encryption = {"encrypted": backup.encrypted} if primary.encrypted else {}
+        mount.setdefault("backups", []).append({"name": backup.name, "type": backup.plugin, **backup.settings,
+                                                **encryption})
+    agfs = {"mounts": [mount], **({"encryption": {"root_key_env": "ROOT_KEY"}} if primary.encrypted else {})}
+    variables = {"ROOT_KEY": ROOT_KEY.hex(), "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as config:
+        print("storage:", json.dumps({"agfs": agfs}), file=config, flush=True)
+        done = subprocess.run([BUILD / "ragfs", "-c", config.name, *arguments], env=os.environ | variables, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT_S, check=False)
+    assert code in (None, done.returncode), (arguments, done.returncode, done.stdout)
+    return done.stdout
 
 
 def make_public(endpoint: str) -> None:
@@ -177,7 +232,7 @@ def make_public(endpoint: str) -> None:
 
 def files_of(storage) -> dict[str, bytes]:
     """The plaintext of the users' files. Decrypts a copy, because mounting the storage itself could repair it."""
-    files = {name: data for name, data in storage.stored().items() if not INTERNAL.search(name)}
+    files = storage.stored(lambda name: not INTERNAL.search(name))
     if not storage.encrypted:
         return files
     # Upstream may have created a staging file, and not written it yet.
@@ -197,9 +252,9 @@ def assert_converges(primary, backup, unrelated: dict | None = None, meanwhile=l
     deadline = time.monotonic() + TIMEOUT_S
     expected, found = {}, {}
     while time.monotonic() < deadline:
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError, urllib.error.HTTPError):
+        with contextlib.suppress(NotADirectoryError, IsADirectoryError):
             expected = expected or {name: data for name, data in files_of(primary).items() if not EXCLUDED.search(name)}
-            found = files_of(backup)  # fails if the mirror removes a file meanwhile
+            found = files_of(backup)  # fails if the mirror replaces a file meanwhile
             if expected and found == {**expected, **(unrelated or {})}:
                 return
         meanwhile()

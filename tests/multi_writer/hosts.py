@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import os
 import random
+import re
 import socket
 import tempfile
 import threading
@@ -90,6 +91,7 @@ class Link:
 
     `requests` counts HTTP requests by method, except that those for the epoch record count as "epoch".
     Each HTTP request is delayed by `delay_s`. The share `error_ratio` of them gets status 503 instead.
+    A request whose first line matches the pattern `no_space_for` gets status 507.
     """
 
     def __init__(self, server_port: int, listener: socket.socket | None = None, delay_s: float = 0):
@@ -98,6 +100,7 @@ class Link:
         self.requests = Counter()
         self.random = random.Random(1)  # selects the requests that fail
         self._server_port, self.delay_s, self.error_ratio = server_port, delay_s, 0
+        self.no_space_for = None
         self._changed = threading.Condition()
         self._held = {}  # direction -> the first bytes of the data to hold
         self._is_cut = False
@@ -171,6 +174,9 @@ class Link:
                     time.sleep(self.delay_s)
                 if is_http_request and self.random.random() < self.error_ratio:
                     source.sendall(HTTP_ERROR)
+                    break
+                if is_http_request and (pattern := self.no_space_for) and re.match(pattern, data):
+                    source.sendall(HTTP_ERROR.replace(b"503", b"507"))
                     break
                 target.sendall(data)
         with contextlib.suppress(OSError):

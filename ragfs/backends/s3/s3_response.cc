@@ -82,7 +82,9 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
   if (response.status == 404) return make_error(ErrorCode::not_found, "");
   if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName")
     return make_error(ErrorCode::invalid_path, "");
-  if (code == "EntityTooLarge" || response.status == 507) return make_error(ErrorCode::full, "");
+  if (code == "EntityTooLarge" || code.ends_with("QuotaExceeded") || response.status == 507) {
+    return make_error(ErrorCode::full, "");
+  }
   if (response.is_not_implemented()) return make_error(ErrorCode::not_supported, "");
   Error error = make_error(ErrorCode::io, "");
   // A HEAD of an invalid name gives no reason. Any client can cause this, so it must not count as a failing store.

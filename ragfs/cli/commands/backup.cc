@@ -1,7 +1,10 @@
-// The `backup verify` command.
+// The `backup` commands: verify, restore and empty-trash.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
+#include <cctype>
+#include <ctime>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/commands/command_support.h"
@@ -11,12 +14,55 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/mirror/restore.h"
+#include "ragfs/mirror/trash.h"
 
 namespace ragfs::cli {
 namespace {
 
 constexpr std::string_view kBackupVerify = "backup verify";
-constexpr std::array<std::string_view, 3> kBackupProblemNames = {"missing", "different", "surplus"};
+constexpr std::string_view kBackupRestore = "backup restore";
+constexpr std::string_view kEmptyTrash = "backup empty-trash";
+constexpr std::array<std::string_view, 4> kBackupProblemNames = {"missing", "different", "surplus", "mode"};
+constexpr std::array<std::string_view, 3> kRestoreActionNames = {"restored", "overwritten", "kept"};
+constexpr size_t kMaxSkippedInJson = 10'000;
+
+using Mirrors = std::vector<std::shared_ptr<Mirror>>;
+
+Mirrors mirrors_named(const Instance& instance, const std::optional<std::string>& name) {
+  Mirrors mirrors = instance.mirrors();
+  if (name) std::erase_if(mirrors, [&](const auto& mirror) { return mirror->status().name != *name; });
+  return mirrors;
+}
+
+Mirrors mirrors_of_mount(Mirrors mirrors, const MountStatus& mount) {
+  std::erase_if(mirrors, [&](const auto& mirror) { return mirror->status().mount != mount.path; });
+  return mirrors;
+}
+
+std::vector<MountStatus> mounts_with_files(const Instance& instance) {
+  std::vector<MountStatus> mounts = instance.mounts();
+  std::erase_if(mounts,
+                [&](const MountStatus& mount) { return instance.is_control(PathView::from_normal(mount.path)); });
+  return mounts;
+}
+
+ExitCode report_no_backup(Session& session, std::string_view command, const std::optional<std::string>& name) {
+  const std::string wanted = name ? fmt::format("backup named \"{}\"", *name) : "backups";
+  return session.console().report(command, Error{ErrorCode::config, session.source() + " has no " + wanted},
+                                  "`ragfs config show` lists the backups of each mount");
+}
+
+ExitCode report_about(Console& console, std::string_view command, const std::string& subject, Error error) {
+  error.message.insert(0, subject + ": ");
+  return console.report(command, error, /*hint=*/"");
+}
+
+std::string subject_of(const BackupStatus& backup) { return fmt::format("backup {}:{}", backup.mount, backup.name); }
+
+std::string path_in_tree(const std::string& mount, PathView path) {
+  return (mount == "/" ? "" : mount) + std::string(path.text());
+}
 
 // Verifies backups, and prints each difference when it is found.
 class BackupReport {
@@ -29,7 +75,7 @@ class BackupReport {
 
   void verify(Mirror& mirror) {
     const BackupStatus backup = mirror.status();
-    const std::string subject = fmt::format("backup {}:{}", backup.mount, backup.name);
+    const std::string subject = subject_of(backup);
     Result<void> done = options_.repair ? repair(mirror, subject) : Result<void>();
     Progress progress(console_, "verifying " + subject, 0);
     uint64_t files = 0;
@@ -45,30 +91,40 @@ class BackupReport {
       bytes += size;
       progress.advance(1, size);
     };
-    if (done) done = mirror.verify(context_, {on_problem, on_file});
+    uint64_t skipped = 0;
+    const auto on_skipped = [&](PathView path, std::string_view reason) {
+      ++skipped;
+      progress.clear();
+      print_skipped(backup, path, reason);
+    };
+    if (done) done = mirror.verify(context_, {on_problem, on_file, on_skipped});
     progress.clear();
+    if (done && !console_.json()) {
+      console_.line(fmt::format("{}: compared {} ({}), {}{}", console_.name(subject),
+                                format_quantity(files, "file", "files"), format_bytes(bytes),
+                                format_quantity(differences, "difference", "differences"),
+                                skipped > 0 ? fmt::format(", {} skipped", skipped) : ""));
+    }
+    if (done) done = mirror.check(context_);
     summaries_.push_back({{"mount", backup.mount},
                           {"name", backup.name},
                           {"files", files},
                           {"bytes", bytes},
                           {"differences", differences},
+                          {"skipped", skipped},
                           {"error", done ? "" : done.error().text()}});
     has_differences_ = has_differences_ || differences > 0;
-    if (!done) {
-      done.error().message.insert(0, subject + ": ");
-      code_ = first_failure(code_, console_.report(kBackupVerify, done.error(), /*hint=*/""));
-    } else if (!console_.json()) {
-      console_.line(fmt::format("{}: compared {} ({}), {}", console_.name(subject),
-                                format_quantity(files, "file", "files"), format_bytes(bytes),
-                                format_quantity(differences, "difference", "differences")));
-    }
+    if (done) return;
+    const ExitCode code = report_about(console_, kBackupVerify, subject, done.error());
+    const bool needs_operator = done.error().code == ErrorCode::invalid_operation;
+    code_ = first_failure(code_, needs_operator ? ExitCode::negative : code);
   }
 
   ExitCode finish() {
     const ExitCode code = first_failure(code_, has_differences_ ? ExitCode::negative : ExitCode::ok);
     if (console_.json()) {
-      differences_.finish({{"backups", summaries_}, {"equal", code == ExitCode::ok}});
-    } else if (has_differences_ && !options_.repair) {
+      differences_.finish({{"skipped", skipped_}, {"backups", summaries_}, {"equal", code == ExitCode::ok}});
+    } else if (has_differences_ && !options_.repair && code_ == ExitCode::ok) {
       console_.warn(kBackupVerify, "recent changes may not be copied yet; if a difference persists, use --repair");
     }
     return code;
@@ -81,7 +137,7 @@ class BackupReport {
   }
 
   void print_difference(const BackupStatus& backup, PathView path, std::string_view problem) {
-    const std::string in_tree = (backup.mount == "/" ? "" : backup.mount) + std::string(path.text());
+    const std::string in_tree = path_in_tree(backup.mount, path);
     if (!console_.json()) return console_.line(fmt::format("{:9}  {}", problem, console_.name(in_tree)));
     Json element = json_with_name("path", in_tree);
     element["backup"] = backup.name;
@@ -89,31 +145,204 @@ class BackupReport {
     differences_.add(std::move(element));
   }
 
+  void print_skipped(const BackupStatus& backup, PathView path, std::string_view reason) {
+    const std::string in_tree = path_in_tree(backup.mount, path);
+    if (!console_.json()) return console_.line(fmt::format("skipped    {} ({})", console_.name(in_tree), reason));
+    if (skipped_.size() >= kMaxSkippedInJson) return;
+    Json& element = skipped_.emplace_back(json_with_name("path", in_tree));
+    element["backup"] = backup.name;
+    element["reason"] = reason;
+  }
+
   Console& console_;
   const Context& context_;
   const BackupVerifyOptions& options_;
   JsonListPrinter differences_;
+  Json skipped_ = Json::array();
   Json summaries_ = Json::array();
   bool has_differences_ = false;
   ExitCode code_ = ExitCode::ok;  // of the first error
 };
+
+// Returns the digits for RestoreOptions::as_of. Errors: invalid_operation.
+Result<std::string> parse_restore_time(std::string text) {
+  constexpr std::string_view kPattern = "0000-00-00T00:00:00.000000000";
+  if (text == "now") return "9999";  // also later than the trash of a host whose clock is ahead
+  if (text.ends_with('Z')) text.pop_back();
+  std::string shape = text;
+  std::ranges::replace_if(shape, [](unsigned char c) { return std::isdigit(c) != 0; }, '0');
+  const bool has_whole_fields = shape.size() == 10 || shape.size() == 16 || shape.size() >= 19;
+  std::tm fields = {};
+  const bool is_in_range = strptime(text.c_str(), shape.size() == 10 ? "%F" : "%FT%R", &fields) != nullptr;
+  if (!kPattern.starts_with(shape) || !has_whole_fields || !is_in_range) {
+    return fail(ErrorCode::invalid_operation, "--as-of needs `now` or a time in UTC, such as 2026-01-31T23:59:59");
+  }
+  std::erase_if(text, [](unsigned char c) { return std::isdigit(c) == 0; });
+  return text;
+}
+
+// Restores a subtree of each mount, and prints the paths that it changes or keeps.
+class RestoreReport {
+ public:
+  RestoreReport(Console& console, Instance& instance, const Context& context, const RestoreOptions& options)
+      : console_(console),
+        instance_(instance),
+        context_(context),
+        options_(options),
+        paths_(console, Json{{"dry_run", options.dry_run}}, "paths"),
+        progress_(console, "restoring", 0) {}
+
+  // Reads the first of `sources`, if there is one.
+  void restore(const MountStatus& mount, PathView root, const Mirrors& sources) {
+    const Mirrors paused = options_.dry_run ? Mirrors() : mirrors_of_mount(instance_.mirrors(), mount);
+    std::ranges::for_each(paused, &Mirror::begin_restore);
+    const Result<void> done = restore_mount(mount, root, sources);
+    progress_.clear();
+    // A restore of the root also visits mounts that have never had a backup.
+    const bool has_no_backup = !done && done.error().code == ErrorCode::not_found && sources.empty();
+    if (!has_no_backup) has_found_backup_ = true;
+    if (!done && !has_no_backup) report_failure(path_in_tree(mount.path, root), done.error());
+    for (const auto& mirror : paused) {
+      const Result<void> resumed = mirror->end_restore(context_);
+      if (resumed) continue;
+      is_mirroring_ = false;
+      console_.warn(kBackupRestore, fmt::format("{}: {}", subject_of(mirror->status()), resumed.error().message));
+    }
+  }
+
+  ExitCode finish(PathView path) {
+    if (!has_found_backup_) {
+      report_failure(std::string(path.text()), {ErrorCode::not_found, "its mount has no backup, and no trash with it"});
+    }
+    const auto [restored, overwritten, kept] = files_;
+    if (console_.json()) {
+      paths_.finish(
+          {{"restored", restored}, {"overwritten", overwritten}, {"kept", kept}, {"mirroring", is_mirroring_}});
+      return code_;
+    }
+    console_.line(fmt::format("{}{} restored, {} overwritten, {} kept", options_.dry_run ? "dry run: " : "",
+                              format_quantity(restored, "file", "files"), overwritten, kept));
+    if (kept > 0 && !options_.overwrite) {
+      console_.warn(kBackupRestore, "the kept files differ from their copies; --overwrite replaces them");
+    }
+    return code_;
+  }
+
+ private:
+  Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources) {
+    RestoreTrees trees{.target = instance_.fs(), .mount = PathView::from_normal(mount.path)};
+    RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
+    if (!sources.empty()) {
+      RAGFS_ASSIGN_OR_RETURN(trees.backup, sources.front()->open_backup(context_));
+    }
+    return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) { print(mount, item); });
+  }
+
+  void print(const MountStatus& mount, const RestoredPath& item) {
+    if (!item.copy.is_dir()) progress_.advance(1, item.copy.size);
+    if (item.action == RestoreAction::equal) return;
+    progress_.clear();
+    const std::string path = path_in_tree(mount.path, item.path);
+    if (!item.action) return report_failure(path, item.action.error());
+    const auto action = static_cast<size_t>(*item.action);
+    if (!item.copy.is_dir()) ++files_.at(action);
+    const std::string source = item.folder.view().is_root() ? "backup" : item.folder.text().substr(1);
+    if (!console_.json()) {
+      return console_.line(fmt::format("{:11}  {} ({})", kRestoreActionNames.at(action), console_.name(path), source));
+    }
+    Json element = json_with_name("path", path);
+    element["action"] = kRestoreActionNames.at(action);
+    element["source"] = source;
+    paths_.add(std::move(element));
+  }
+
+  void report_failure(const std::string& path, const Error& error) {
+    code_ = first_failure(code_, report_about(console_, kBackupRestore, path, error));
+  }
+
+  Console& console_;
+  Instance& instance_;
+  const Context& context_;
+  const RestoreOptions& options_;
+  JsonListPrinter paths_;
+  Progress progress_;
+  std::array<uint64_t, 3> files_ = {};  // by RestoreAction
+  bool has_found_backup_ = false;
+  bool is_mirroring_ = true;
+  ExitCode code_ = ExitCode::ok;  // of the first error
+};
+
+// Both return the number of days whose trash they have erased.
+Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, bool force) {
+  RAGFS_ASSIGN_OR_RETURN(const StoredTree backup, mirror.open_backup(context));
+  RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *backup.raw));
+  if (!force || record.header.role != BackupRole::backup) RAGFS_RETURN_IF_ERROR(mirror.check(context));
+  return expire_trash(context, *backup.raw, /*retention_days=*/0);
+}
+
+Result<size_t> empty_trash_of(const Context& context, const Instance& instance, const MountStatus& mount) {
+  RAGFS_ASSIGN_OR_RETURN(const StoredTree primary, instance.stored_tree(mount));
+  return expire_trash(context, *primary.raw, /*retention_days=*/0);
+}
 
 }  // namespace
 
 ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options) {
   return with_instance(session, kBackupVerify, [&](Instance& instance, const Context& context) {
     const StopSignals signals;
-    std::vector<std::shared_ptr<Mirror>> mirrors = instance.mirrors();
-    if (options.name)
-      std::erase_if(mirrors, [&](const auto& mirror) { return mirror->status().name != *options.name; });
-    if (mirrors.empty()) {
-      const std::string wanted = options.name ? fmt::format("backup named \"{}\"", *options.name) : "backups";
-      return session.console().report(kBackupVerify, Error{ErrorCode::config, session.source() + " has no " + wanted},
-                                      "`ragfs config show` lists the backups of each mount");
-    }
+    const Mirrors mirrors = mirrors_named(instance, options.name);
+    if (mirrors.empty()) return report_no_backup(session, kBackupVerify, options.name);
     BackupReport report(session.console(), context, options);
     for (const auto& mirror : mirrors) report.verify(*mirror);
     return report.finish();
+  });
+}
+
+ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options) {
+  RestoreOptions restore{.overwrite = options.overwrite, .dry_run = options.dry_run};
+  if (options.as_of) {
+    const Result<std::string> time = parse_restore_time(*options.as_of);
+    if (!time) return session.console().report(kBackupRestore, time.error());
+    restore.as_of = *time;
+  }
+  return with_path(session, kBackupRestore, options.path, [&](Instance& instance, const Context& ctx, PathView path) {
+    const StopSignals signals;
+    const Mirrors sources = mirrors_named(instance, options.name);
+    if (options.name && sources.empty()) return report_no_backup(session, kBackupRestore, options.name);
+    const Result<Mount> container = instance.table().mount_of(path);
+    RestoreReport report(session.console(), instance, ctx, restore);
+    for (const MountStatus& mount : mounts_with_files(instance)) {
+      const PathView mount_path = PathView::from_normal(mount.path);
+      if (mount_path.is_within(path)) {
+        report.restore(mount, PathView(), mirrors_of_mount(sources, mount));
+      } else if (container && container->path.view() == mount_path) {
+        report.restore(mount, path.relative_to(mount_path), mirrors_of_mount(sources, mount));
+      }
+    }
+    return report.finish(path);
+  });
+}
+
+ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& options) {
+  return with_instance(session, kEmptyTrash, [&](Instance& instance, const Context& context) {
+    Console& console = session.console();
+    const Mirrors mirrors = mirrors_named(instance, options.name);
+    if (options.name && mirrors.empty()) return report_no_backup(session, kEmptyTrash, options.name);
+    ExitCode code = ExitCode::ok;
+    size_t days = 0;
+    const auto add = [&](const std::string& subject, const Result<size_t>& erased) {
+      days += erased.value_or(0);
+      if (!erased) code = first_failure(code, report_about(console, kEmptyTrash, subject, erased.error()));
+    };
+    for (const auto& mirror : mirrors)
+      add(subject_of(mirror->status()), empty_trash_of(context, *mirror, options.force));
+    if (!options.name && code == ExitCode::ok) {
+      for (const MountStatus& mount : mounts_with_files(instance))
+        add(mount.path, empty_trash_of(context, instance, mount));
+    }
+    console.line(console.json() ? Json{{"erased_days", days}}.dump()
+                                : "erased the trash of " + format_quantity(days, "day", "days"));
+    return code;
   });
 }
 

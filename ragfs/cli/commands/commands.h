@@ -124,6 +124,21 @@ struct BackupVerifyOptions {
 };
 ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options);
 
+struct BackupRestoreOptions {
+  std::string path;
+  std::optional<std::string> name;  // unset = the first backup of each mount
+  std::optional<std::string> as_of;
+  bool overwrite = false;
+  bool dry_run = false;
+};
+ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options);
+
+struct EmptyTrashOptions {
+  std::optional<std::string> name;  // unset = all backups and mounts
+  bool force = false;
+};
+ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& options);
+
 struct MkdirOptions {
   std::vector<std::string> paths;
   bool parents = false;

@@ -16,6 +16,7 @@
 #include "ragfs/config/node.h"
 #include "ragfs/config/overlay.h"
 #include "ragfs/coordination/redis/redis_log.h"
+#include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/health/health_probe.h"
 #include "ragfs/runtime/health/health_rules.h"
 #include "ragfs/runtime/setup/factories.h"
@@ -56,6 +57,14 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
           fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
                       format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
                       caching_text(instance.cache_report(), mount))};
+}
+
+Finding check_mirror(Mirror& mirror) {
+  const BackupStatus backup = mirror.status();
+  const std::string subject = fmt::format("backup {}:{}", backup.mount, backup.name);
+  const Result<void> checked = mirror.check({.deadline = Deadline::in_ms(kCheckTimeoutMs)});
+  if (!checked) return {subject, checked.error().message, "", ExitCode::io};
+  return {subject, fmt::format("{} {} accepts this primary", backup.type, backup.detail)};
 }
 
 // Stores, reads and erases a test value. Returns the name and version of the engine, if the provider reports them.
@@ -222,6 +231,7 @@ void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings)
 
 void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const MountStatus& mount : instance.mounts()) findings.push_back(check_mount(instance, mount));
+  for (const auto& mirror : instance.mirrors()) findings.push_back(check_mirror(*mirror));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
     findings.push_back({"start", "warning: " + warning});

@@ -102,20 +102,52 @@ void add_disk_commands(CLI::App& app, Session& session, const AddSubcommand& add
   attach->add_option("DIRECTORY", values->directory, "the disk's directory, as shown by `disk list`")->required();
 }
 
-void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
+void add_backup_verify(CLI::App& backup, Session& session, const AddSubcommand& add) {
   const auto options = std::make_shared<BackupVerifyOptions>();
-  CLI::App& backup = *app.add_subcommand("backup", "check the backups that mounts are mirrored to");
-  backup.require_subcommand(1);
-  auto* verify = add(backup, "verify", "compare the contents of each backup with its mount",
+  auto* verify = add(backup, "verify", "check that each backup would restore its mount",
                      "examples:\n  ragfs -c ragfs.yaml backup verify\n  ragfs -c ov.conf backup verify offsite --json\n"
-                     "It reads every file on both sides. exit code 1: a backup differs",
+                     "It reads every file on both sides. exit code 1: a backup differs or needs an operator",
                      [&session, options] { return run_backup_verify(session, *options); });
   verify->add_option("NAME", options->name, "backup to verify (default: all)");
-  verify->add_flag("--repair", options->repair, "first make the backup equal to the mount, which also deletes files");
+  verify->add_flag("--repair", options->repair, "first make the backup equal to the mount; old copies go to its trash");
   verify
       ->add_flag("--force", options->force,
-                 "repair even from an empty or replaced mount, and overwrite unrelated files")
+                 "accept lost files, an older or other mount, and a new backup disk; overwrite unrelated files")
       ->needs("--repair");
+}
+
+void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand& add) {
+  const auto options = std::make_shared<BackupRestoreOptions>();
+  auto* restore = add(backup, "restore", "bring back missing files from a backup or its trash",
+                      "examples:\n  ragfs -c ragfs.yaml backup restore /docs --dry-run\n"
+                      "  ragfs -c ragfs.yaml backup restore / --as-of now\n"
+                      "Without --as-of, it also brings back files that were removed on purpose.",
+                      [&session, options] { return run_backup_restore(session, *options); });
+  restore->add_option("PATH", options->path, "file or directory")->required();
+  restore->add_option("--from", options->name, "backup to read (default: the first)")->type_name("NAME");
+  restore
+      ->add_option("--as-of", options->as_of,
+                   "use only the trash since this UTC time (2026-01-31T23:59, or now), and prefer it")
+      ->type_name("TIME");
+  restore->add_flag("--overwrite", options->overwrite, "also replace files that differ");
+  restore->add_flag("--dry-run", options->dry_run, "only print what would be restored");
+}
+
+void add_backup_empty_trash(CLI::App& backup, Session& session, const AddSubcommand& add) {
+  const auto options = std::make_shared<EmptyTrashOptions>();
+  auto* empty = add(backup, "empty-trash", "erase the removed and replaced copies for good",
+                    "examples:\n  ragfs -c ragfs.yaml backup empty-trash offsite",
+                    [&session, options] { return run_backup_empty_trash(session, *options); });
+  empty->add_option("NAME", options->name, "backup to clean (default: all, and mounts that were backups)");
+  empty->add_flag("--force", options->force, "even if the backup waits for an operator");
+}
+
+void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& add) {
+  CLI::App& backup = *app.add_subcommand("backup", "check the backups that mounts are mirrored to, and restore files");
+  backup.require_subcommand(1);
+  add_backup_verify(backup, session, add);
+  add_backup_restore(backup, session, add);
+  add_backup_empty_trash(backup, session, add);
 }
 
 }  // namespace

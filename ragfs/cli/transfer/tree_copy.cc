@@ -272,7 +272,8 @@ class TreeCopy {
 }  // namespace
 
 bool is_own_file(const FileInfo& info) {
-  return !info.is_dir() && (is_lock_file_name(info.name) || is_mirror_file_name(info.name));
+  if (info.is_dir()) return is_mirror_directory_name(info.name);
+  return is_lock_file_name(info.name) || is_mirror_file_name(info.name);
 }
 
 size_t default_write_jobs(const Instance& instance, PathView target) {

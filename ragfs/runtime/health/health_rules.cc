@@ -123,6 +123,10 @@ ComponentHealth backup_health(const BackupStatus& backup) {
     return as(HealthState::down, "changes cannot be copied to the backup", backup.error,
               "remove the cause; copying then resumes by itself");
   }
+  if (backup.held_files > 0) {
+    return as(HealthState::degraded, "the backup waits for an operator", describe_hold(backup.held_files),
+              "`ragfs backup verify` lists the lost files as surplus; new writes are still copied");
+  }
   if (backup.lag_seconds <= kMaxLagSeconds) return health;
   return as(HealthState::degraded, "the backup is more than 5 minutes behind", "",
             "wait for a new backup to fill; otherwise check the latency of its storage");

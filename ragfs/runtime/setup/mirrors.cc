@@ -5,7 +5,6 @@
 #include "ragfs/config/storage_location.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
-#include "ragfs/mirror/mirrored_file_system.h"
 #include "ragfs/runtime/mount_manager.h"
 #include "ragfs/runtime/setup/factories.h"
 
@@ -25,7 +24,8 @@ Result<bool> overlaps_through_alias(const PrimaryStore& primary, const MountConf
   if (!id) return std::unexpected(id.error());
   const Result<std::shared_ptr<Backend>> backend = open_backend(alias, CacheConfig());
   if (!backend) return std::unexpected(backend.error());
-  const auto found = PrimaryStore(*backend, std::make_shared<BackendFileSystem>(*backend), PathView()).read_id(ctx);
+  const auto files = std::make_shared<BackendFileSystem>(*backend);
+  const auto found = PrimaryStore(*backend, {files, files}, PathView()).read_id(ctx);
   if (!found && found.error().code != ErrorCode::permission_denied) return std::unexpected(found.error());
   return found && *found == *id;
 }
@@ -49,10 +49,8 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
   const MountConfig& config = mount.config;
   std::vector<std::shared_ptr<Mirror>> mirrors;
   if (config.backups.empty()) return mirrors;
-  const auto stored = std::make_shared<BackendFileSystem>(mount.backend);
-  auto files = with_encryption(stored, stored, keys, mount.path);
-  if (!files) return std::unexpected(std::move(files.error()));
-  const auto primary = std::make_shared<PrimaryStore>(mount.backend, *std::move(files), mount.path);
+  RAGFS_ASSIGN_OR_RETURN(const StoredTree tree, open_stored_tree(mount.backend, keys, mount.path));
+  const auto primary = std::make_shared<PrimaryStore>(mount.backend, tree, mount.path);
   for (const MountConfig& backup : config.backups) {
     BackupStore::Options options{
         .mount = mount.path,
@@ -61,7 +59,9 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
         .detail = detail_of(backup),
         .open_backend = [primary, config, backup] { return open_backup(*primary, config, backup); },
         .keys = backup.encrypted ? keys : nullptr,
-        .has_empty_directories = backup.s3.directory_marker_mode != "none"};
+        .has_empty_directories = backup.s3.directory_marker_mode != "none",
+        .is_persistent = backup.is_persistent(),
+        .trash_days = config.backup_trash_days};
     mirrors.push_back(
         std::make_shared<Mirror>(primary, std::move(options), config.watch ? config.backup_compare_ms : 0, log));
     if (!config.watch) continue;  // a short command that only reads never opens its backups
@@ -71,12 +71,11 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
   return mirrors;
 }
 
-std::shared_ptr<FileSystem> with_mirrors(std::shared_ptr<FileSystem> files,
-                                         const std::vector<std::shared_ptr<Mirror>>& mirrors) {
-  if (mirrors.empty()) return files;
-  return std::make_shared<MirroredFileSystem>(std::move(files), [mirrors](PathView path, ChangeScope scope) {
-    for (const auto& mirror : mirrors) mirror->add_change(path, scope);
-  });
+Result<StoredTree> open_stored_tree(const std::shared_ptr<Backend>& backend, const std::shared_ptr<const KeyRing>& keys,
+                                    PathView mount) {
+  StoredTree tree{.raw = std::make_shared<BackendFileSystem>(backend), .is_encrypted = keys != nullptr};
+  RAGFS_ASSIGN_OR_RETURN(tree.plain, with_encryption(tree.raw, tree.raw, keys, mount));
+  return tree;
 }
 
 }  // namespace ragfs

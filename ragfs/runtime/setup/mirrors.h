@@ -17,8 +17,8 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
                                                           const std::shared_ptr<const KeyRing>& keys,
                                                           const std::shared_ptr<Log>& log);
 
-// Adds the layer that passes the mutations of `files` to `mirrors`, if there are any.
-std::shared_ptr<FileSystem> with_mirrors(std::shared_ptr<FileSystem> files,
-                                         const std::vector<std::shared_ptr<Mirror>>& mirrors);
+// Returns the storage of the mount at `mount`, without its cache. Errors: those of with_encryption().
+Result<StoredTree> open_stored_tree(const std::shared_ptr<Backend>& backend, const std::shared_ptr<const KeyRing>& keys,
+                                    PathView mount);
 
 }  // namespace ragfs

@@ -1,0 +1,122 @@
+#include "ragfs/mirror/attribute_table.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/mirror/record_file.h"
+#include "ragfs/mirror/stored_tree.h"
+
+namespace ragfs {
+namespace {
+
+constexpr std::string_view kAttributeFormat = "ragfs-attributes 1";
+constexpr uint64_t kHasModeFlag = 0x1000;
+constexpr uint64_t kPlaintextFlag = 0x2000;
+
+Result<AttributeFile> decode_attributes(const Bytes& stored) {
+  Result<AttributeFile> file = AttributeFile::decode(stored.view());
+  if (file) return file;
+  return fail(ErrorCode::invalid_data,
+              fmt::format("{} in the backup {}; delete it", kMirrorAttributesPath, file.error().message));
+}
+
+}  // namespace
+
+Result<AttributeFile> AttributeFile::decode(std::string_view bytes) {
+  RAGFS_ASSIGN_OR_RETURN(const RecordFile file, RecordFile::decode(bytes, kAttributeFormat));
+  if (file.numbers.size() != file.texts.size() + 1) return fail_damaged_record();
+  AttributeFile decoded{.default_file_mode = static_cast<uint32_t>(file.numbers[0] & kCopiedModeBits)};
+  for (size_t i = 0; i < file.texts.size(); ++i) {
+    RAGFS_RETURN_IF_ERROR(decode_path(file.texts[i]));
+    const uint64_t bits = file.numbers[i + 1];
+    CopyAttributes& attributes = decoded.by_path[file.texts[i]];
+    if ((bits & kHasModeFlag) != 0) attributes.mode = static_cast<uint32_t>(bits & kCopiedModeBits);
+    attributes.is_plaintext = (bits & kPlaintextFlag) != 0;
+  }
+  return decoded;
+}
+
+std::string AttributeFile::encode() const {
+  RecordFile file{.numbers = {default_file_mode}};
+  for (const auto& [path, attributes] : by_path) {
+    uint64_t bits = 0;
+    if (attributes.mode) bits |= kHasModeFlag | *attributes.mode;
+    if (attributes.is_plaintext) bits |= kPlaintextFlag;
+    if (bits == 0) continue;
+    file.numbers.push_back(bits);
+    file.texts.push_back(path);
+  }
+  return file.encode(kAttributeFormat);
+}
+
+Result<bool> AttributeTable::load() {
+  const PathView path = PathView::from_normal(kMirrorAttributesPath);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> stored, read_if_present(ctx_, raw_, path));
+  if (!stored) return false;
+  RAGFS_ASSIGN_OR_RETURN(AttributeFile file, decode_attributes(*stored));
+  const MutexLock lock(mutex_);
+  file_ = std::move(file);
+  return true;
+}
+
+Result<void> AttributeTable::create(uint32_t file_mode) { return update(file_mode & kCopiedModeBits); }
+
+Result<void> AttributeTable::save() { return has_changes() ? update(kDefaultFileMode) : Result<void>(); }
+
+Result<void> AttributeTable::update(uint32_t default_file_mode) {
+  AttributeFile file;
+  const auto add_changes = [&](const std::optional<Bytes>& stored) -> Result<std::string> {
+    file = {.default_file_mode = default_file_mode};
+    if (stored) {
+      RAGFS_ASSIGN_OR_RETURN(file, decode_attributes(*stored));
+    }
+    const MutexLock lock(mutex_);
+    for (const auto& [path, attributes] : changes_) file.by_path[path] = attributes;
+    return file.encode();
+  };
+  RAGFS_RETURN_IF_ERROR(update_file(ctx_, raw_, PathView::from_normal(kMirrorAttributesPath), add_changes));
+  const MutexLock lock(mutex_);
+  file_ = std::move(file);
+  changes_.clear();
+  return {};
+}
+
+bool AttributeTable::has_changes() const {
+  const MutexLock lock(mutex_);
+  return !changes_.empty();
+}
+
+CopyAttributes AttributeTable::get(PathView path) const {
+  const MutexLock lock(mutex_);
+  const auto found = file_.by_path.find(path.text());
+  return found == file_.by_path.end() ? CopyAttributes() : found->second;
+}
+
+void AttributeTable::set(PathView path, const CopyAttributes& attributes) {
+  if (get(path) == attributes) return;
+  const std::string key(path.text());
+  const MutexLock lock(mutex_);
+  file_.by_path[key] = attributes;
+  changes_[key] = attributes;
+}
+
+void AttributeTable::erase_subtree(PathView root) {
+  const MutexLock lock(mutex_);
+  for (auto& [path, attributes] : file_.by_path) {
+    if (!PathView::from_normal(path).is_within(root)) continue;
+    attributes = {};
+    changes_[path] = {};
+  }
+}
+
+uint32_t AttributeTable::implied_mode(const FileInfo& copy) const {
+  if (stores_modes(raw_)) return copy.mode & kCopiedModeBits;
+  const MutexLock lock(mutex_);
+  const uint32_t mode = file_.default_file_mode;
+  return copy.is_dir() ? mode | ((mode & 0444) >> 2) : mode;  // each reader of a directory may enter it
+}
+
+}  // namespace ragfs

@@ -1,0 +1,176 @@
+#include "ragfs/mirror/backup_lease.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/mirror/record_file.h"
+
+namespace ragfs {
+namespace {
+
+std::unexpected<Error> refuse_primary(std::string_view problem) {
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("the primary {}, so the backup is kept; bring its files back with `ragfs backup restore / "
+                          "--as-of now`, or give them up with `ragfs backup verify --repair --force`",
+                          problem));
+}
+
+Result<bool> has_any_data(const Context& ctx, FileSystem& files) {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, files.read_dir(ctx, PathView()));
+  return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.name != "lost+found"; });
+}
+
+}  // namespace
+
+std::unexpected<Error> BackupLease::refuse(Standing standing) {
+  switch (standing) {
+    case Standing::promoted:
+      return fail(ErrorCode::invalid_operation,
+                  "the backup was promoted: it has been written as a primary, so this mount no longer changes it; "
+                  "stop using the old primary, or remove the backup from its configuration");
+    case Standing::unpaired:
+    case Standing::other_storage:
+      return fail(ErrorCode::invalid_operation,
+                  "the backup is unmounted, emptied or replaced, so nothing is written there; mount its disk, or "
+                  "accept the new storage with `ragfs backup verify NAME --repair --force`");
+    case Standing::rolled_back: return refuse_primary("is older than the backup, as after a restore or in a clone");
+    default: return refuse_primary("is empty, unmounted, or not the one that this backup was copied from");
+  }
+}
+
+Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& record) const {
+  const BackupHeader& header = record.header;
+  if (header.role != BackupRole::backup) return Standing::promoted;
+  RAGFS_ASSIGN_OR_RETURN(const PairingTable pairings, trees_.primary.read_pairings(trees_.ctx));
+  const BackupStore::Options& backup = trees_.backup.options();
+  const bool is_known = backup.is_persistent && pairings.has_name(backup.name);
+  if (header.primary_id == 0) return is_known ? Standing::other_storage : Standing::unpaired;
+
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<uint64_t> primary_id, trees_.primary.read_id(trees_.ctx));
+  if (primary_id != header.primary_id) return is_known ? Standing::former_primary : Standing::new_primary;
+  if (header.backup_id == 0) return Standing::unpaired;
+  return pairings.generation(header.backup_id) < header.generation ? Standing::rolled_back : Standing::current;
+}
+
+Result<BackupLease::Standing> BackupLease::read_standing(OwnershipRecord& record) {
+  const Deadline expiry = Deadline::in_ms(kLeaseMs);
+  Standing standing = Standing::current;
+  // Another process may pair the two sides between our reads of them, so any other result is read twice.
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    RAGFS_ASSIGN_OR_RETURN(record, read_ownership_record(trees_.ctx, *trees_.copies.raw));
+    RAGFS_ASSIGN_OR_RETURN(standing, standing_of(record));
+    if (standing == Standing::current) {
+      expires_ns_ = expiry.at_monotonic_ns();
+      break;
+    }
+  }
+  ++trees_.counters.steps;
+  return standing;
+}
+
+Result<void> BackupLease::check() {
+  RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record_));
+  if (standing != Standing::current && standing != Standing::unpaired) return refuse(standing);
+  return {};
+}
+
+Result<void> BackupLease::renew() {
+  if (!Deadline::at_ns(expires_ns_).expired()) return {};
+  OwnershipRecord record;
+  RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record));
+  if (standing != Standing::current) return refuse(standing);
+  return {};
+}
+
+Result<void> BackupLease::acquire(Authority authority) {
+  RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record_));
+  if (standing != Standing::current) {
+    RAGFS_ASSIGN_OR_RETURN(const bool is_accepted, may_pair(standing, authority));
+    if (!is_accepted) return refuse(standing);
+    RAGFS_RETURN_IF_ERROR(pair());
+  }
+  // The primary learns of a backup with its first generation.
+  return record_.header.generation == 0 ? raise_generation() : Result<void>();
+}
+
+Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const {
+  if (standing == Standing::promoted) return false;
+  if (standing == Standing::unpaired || authority == Authority::forcing) return true;
+  if (standing == Standing::other_storage) return false;
+  const Authority needed = standing == Standing::new_primary ? Authority::comparing : Authority::repairing;
+  if (authority < needed) return false;
+  return trees_.primary_has_all_copies(record_);
+}
+
+// The backup gets a new ID, which no other clone or snapshot of the primary knows.
+Result<void> BackupLease::pair() {
+  const BackupHeader judged = record_.header;
+  BackupHeader paired = judged;
+  RAGFS_ASSIGN_OR_RETURN(paired.primary_id, trees_.primary.read_or_create_id(trees_.ctx));
+  paired.backup_id = random_u64() | 1;
+  paired.generation = 0;
+  if (judged.backup_id == 0) {
+    RAGFS_ASSIGN_OR_RETURN(const bool is_takeover, has_any_data(trees_.ctx, *trees_.copies.raw));
+    if (is_takeover) paired.taken_over_at_ns = Clock::system().wall_ns();
+  }
+  RAGFS_RETURN_IF_ERROR(edit_record([&](OwnershipRecord& record) -> Result<void> {
+    if (record.header == judged) record.header = paired;
+    return {};
+  }));
+  return renew();  // judges the header of another process, if that was first
+}
+
+Result<void> BackupLease::raise_generation() {
+  if (has_raised_generation_ || !trees_.backup.options().is_persistent) return {};
+  Result<void> stored = store_generation();
+  // A full or read-only primary must still be copied, and a full backup must still accept removals.
+  const bool is_unwritable =
+      !stored && (stored.error().code == ErrorCode::full || stored.error().code == ErrorCode::read_only);
+  if (!stored && !is_unwritable) return stored;
+  has_raised_generation_ = true;
+  return {};
+}
+
+Result<void> BackupLease::store_generation() {
+  const BackupHeader seen = record_.header;
+  uint64_t generation = 0;
+  RAGFS_RETURN_IF_ERROR(trees_.primary.update_pairings(trees_.ctx, [&](PairingTable& pairings) -> Result<void> {
+    if (pairings.generation(seen.backup_id) < seen.generation) return refuse(Standing::rolled_back);
+    generation = pairings.raise_generation(seen.backup_id, trees_.backup.options().name);
+    return {};
+  }));
+  return update([&](OwnershipRecord& record) -> Result<void> {
+    BackupHeader& header = record.header;
+    if (header.backup_id == seen.backup_id) header.generation = std::max(header.generation, generation);
+    return {};
+  });
+}
+
+Result<void> BackupLease::update(const RecordEdit& edit) {
+  return edit_record([&](OwnershipRecord& record) -> Result<void> {
+    RAGFS_ASSIGN_OR_RETURN(const Standing standing, standing_of(record));
+    if (standing != Standing::current) return refuse(standing);
+    return edit(record);
+  });
+}
+
+Result<void> BackupLease::edit_record(const RecordEdit& edit) {
+  OwnershipRecord record;
+  const auto edit_bytes = [&](const std::optional<Bytes>& stored) -> Result<std::string> {
+    RAGFS_ASSIGN_OR_RETURN(record, decode_ownership_record(stored));
+    RAGFS_RETURN_IF_ERROR(edit(record));
+    return record.encode();
+  };
+  const PathView path = PathView::from_normal(kMirrorRecordPath);
+  RAGFS_RETURN_IF_ERROR(update_file(trees_.ctx, *trees_.copies.raw, path, edit_bytes));
+  record_ = std::move(record);
+  ++trees_.counters.steps;
+  return {};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,82 @@
+// BackupLease: the permission of one round to change a backup. Only the backup's current primary gets it.
+//
+// The backup's record names its primary and a generation. Before a round changes the backup, it raises the generation,
+// first in the primary and then in the backup. A check reads them in the opposite order, so it never finds the primary
+// behind unless that was restored or cloned. A primary that is behind raises nothing, and so cannot catch up.
+// A check is valid for kLeaseMs from its start. promote() relies on that (promotion.h).
+// Thread safety: renew() may be called concurrently. The other methods belong to one thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "ragfs/mirror/ownership_record.h"
+#include "ragfs/mirror/tree_pair.h"
+
+namespace ragfs {
+
+// Who asks for a round. Each level accepts what the previous one does. None accepts a promoted backup.
+enum class Authority : uint8_t {
+  copying,    // accepts the current primary, and a backup that is used for the first time
+  comparing,  // also a primary that is new to the backup, if it has all copies
+  repairing,  // also any other primary that has all copies; ends a hold if no file is lost any more
+  forcing,    // also any primary and new storage; removes the copies of lost files, and overwrites unrelated files
+};
+
+class BackupLease {
+ public:
+  static constexpr int64_t kLeaseMs = 1'000;
+  // May run several times, each time on the current record.
+  using RecordEdit = std::function<Result<void>(OwnershipRecord&)>;
+
+  // Borrows `trees`. Sends no request.
+  explicit BackupLease(const TreePair& trees) : trees_(trees) {}
+
+  // All methods fail with invalid_operation if the backup refuses this primary, and with the errors of both stores.
+
+  // Changes nothing.
+  Result<void> check();
+  // Like check(), but pairs the backup with the primary if `authority` allows that.
+  Result<void> acquire(Authority authority);
+
+  // The methods below require a successful acquire().
+
+  // Call this directly before each change. It sends no request while the last check is valid.
+  Result<void> renew();
+  // Call this before each batch of changes. Only the first call raises the generation.
+  Result<void> raise_generation();
+  // Applies `edit` to the stored record by compare-and-swap.
+  Result<void> update(const RecordEdit& edit);
+
+  // As of the last call other than renew(). Empty if the backup has none.
+  const OwnershipRecord& record() const { return record_; }
+
+ private:
+  enum class Standing : uint8_t {
+    current,
+    unpaired,        // a new backup, or one of release 0.3 or of upstream
+    other_storage,   // the primary knows a backup of this name, but the storage has no record
+    new_primary,     // the record names another primary, and this one has never had a backup of this name
+    former_primary,  // the record names another primary
+    rolled_back,     // the primary's generation is behind
+    promoted,
+  };
+
+  static std::unexpected<Error> refuse(Standing standing);
+  Result<Standing> standing_of(const OwnershipRecord& record) const;
+  // Reads the record into `record`, and extends the lease if the result is `current`.
+  Result<Standing> read_standing(OwnershipRecord& record);
+  Result<bool> may_pair(Standing standing, Authority authority) const;
+  Result<void> pair();
+  Result<void> store_generation();
+  Result<void> edit_record(const RecordEdit& edit);
+
+  const TreePair& trees_;
+  OwnershipRecord record_;
+  bool has_raised_generation_ = false;
+  std::atomic<int64_t> expires_ns_{0};  // monotonic
+};
+
+}  // namespace ragfs

@@ -1,0 +1,261 @@
+#include "ragfs/mirror/copier.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <new>
+#include <set>
+#include <vector>
+
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/utf8.h"
+#include "ragfs/mirror/changing_file.h"
+#include "ragfs/mirror/ownership.h"
+#include "ragfs/mirror/parallel.h"
+
+namespace ragfs {
+namespace {
+
+std::unexpected<Error> not_owned(PathView path) {
+  return fail(ErrorCode::already_exists,
+              fmt::format("{}: the backup has data there that the mirror did not write; move that away", path.text()));
+}
+
+bool is_same_state(const FileInfo& a, const std::optional<FileInfo>& b) {
+  if (!b || a.kind != b->kind || a.mode != b->mode) return false;
+  return a.is_dir() || (a.size == b->size && a.mtime_ns == b->mtime_ns && a.version_hash == b->version_hash);
+}
+
+// A task can fail because another process has changed its directory, or because it was created after the claim.
+bool has_raced(const CopyTask& task) {
+  if (task.outcome) return false;
+  const ErrorCode code = task.outcome.error().code;
+  return is_absence(code) || code == ErrorCode::already_exists || code == ErrorCode::is_a_directory;
+}
+
+// False for the remains of an encrypted file: ciphertext, zeros, or a part of the magic number.
+bool is_text(std::string_view content) {
+  return !std::string_view("OVE1").starts_with(content) && !content.contains('\0') && is_valid_utf8(content);
+}
+
+}  // namespace
+
+Result<void> Copier::copy(std::span<CopyTask> tasks) {
+  if (tasks.empty()) return {};
+  std::vector<PathView> paths;
+  for (const CopyTask& task : tasks) paths.push_back(task.path);
+  Ownership ownership(round_);
+  RAGFS_RETURN_IF_ERROR(round_.begin_batch());
+  RAGFS_RETURN_IF_ERROR(ownership.claim(paths));
+  copy_ancestors(paths);
+  run_in_parallel(trees_.ctx, tasks.size(), [&](size_t i) { run(tasks[i]); });
+
+  if (std::ranges::any_of(tasks, has_raced)) {
+    RAGFS_RETURN_IF_ERROR(round_.begin_batch());
+    RAGFS_RETURN_IF_ERROR(ownership.claim(paths));
+    for (CopyTask& task : tasks) {
+      if (has_raced(task)) run(task);
+    }
+  }
+  for (const CopyTask& task : tasks) {
+    if (task.repeat) round_.repeat(task.path, *task.repeat);
+  }
+  return round_.end_batch();
+}
+
+// A directory gets its mode before its files arrive. A file in its place must go first, also in S3, which would accept
+// keys below it.
+void Copier::copy_ancestors(std::span<const PathView> paths) {
+  std::set<PathView> owned;
+  for (const PathView path : paths) {
+    for (PathView dir = path.parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
+  }
+  FileSystem& backup = trees_.target.fs();
+  const std::vector<PathView> ancestors(owned.begin(), owned.end());
+  const std::vector<Result<FileInfo>> copies = backup.stat_many(trees_.ctx, ancestors);
+  for (size_t i = 0; i < ancestors.size(); ++i) {
+    const bool is_ready = copies[i] ? copies[i]->is_dir() : backup.traits().implicit_directories;
+    if (is_ready) continue;
+    CopyTask task{Path(ancestors[i])};
+    run(task);
+    if (task.repeat) round_.repeat(task.path, *task.repeat);
+    if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
+  }
+}
+
+void Copier::run(CopyTask& task) const try {
+  task.outcome = copy_and_recheck(task);
+  if (task.outcome) ++trees_.counters.steps;
+} catch (const std::bad_alloc&) {
+  task.outcome = fail(ErrorCode::too_large, fmt::format("{}: not enough memory to copy it", task.path.text()));
+}
+
+Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task) const {
+  if (trees_.ctx.should_stop()) return fail_at(ErrorCode::timeout, task.path);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> before, trees_.find_original(task.path));
+  RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
+  if (!before) return CopyOutcome::absent;
+
+  Result<CopyOutcome> stored = store(task, *before);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(task.path));
+  if (is_same_state(*before, after)) return stored;
+  if (after && after->kind == before->kind) {
+    // A log changes during every copy, and must not fill the trash.
+    if (stored == CopyOutcome::file || stored == CopyOutcome::directory) task.repeat = {.cause = ChangeCause::appended};
+    return stored;
+  }
+  task.repeat = {.scope = ChangeScope::subtree};
+  RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
+  return stored ? CopyOutcome::vanished : CopyOutcome::absent;
+}
+
+Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) const {
+  const OwnershipRecord& record = round_.record();
+  if (record.is_shared(task.path) && task.copy && task.copy->is_dir()) {
+    if (!original.is_dir()) return CopyOutcome::blocked;
+    RAGFS_RETURN_IF_ERROR(store_attributes(task.path, original, /*is_plaintext=*/false));
+    return CopyOutcome::directory;
+  }
+  if (!record.owns(task.path)) return not_owned(record.boundary(task.path));
+  if (task.copy && task.copy->kind == FileKind::other) return not_owned(task.path);
+
+  const bool is_file_in_the_way = task.copy && !task.copy->is_dir() && (original.is_dir() || task.has_two_kinds);
+  if (is_file_in_the_way) {
+    RAGFS_RETURN_IF_ERROR(round_.trash.remove_file(task.path));
+    ++trees_.counters.removed;
+    RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
+  }
+  if (original.is_dir()) {
+    RAGFS_RETURN_IF_ERROR(store_directory(task, original));
+    return CopyOutcome::directory;
+  }
+  if (task.copy && task.copy->is_dir()) return CopyOutcome::blocked;
+  RAGFS_RETURN_IF_ERROR(store_file(task, original));
+  return CopyOutcome::file;
+}
+
+Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& original) const {
+  if (!task.copy) {
+    FileSystem& backup = trees_.target.fs();
+    RAGFS_RETURN_IF_ERROR(round_.lease.renew());
+    RAGFS_RETURN_IF_ERROR(backup.ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
+    Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode);
+    if (!created && created.error().code != ErrorCode::already_exists) return created;
+  }
+  return store_attributes(task.path, original, /*is_plaintext=*/false);
+}
+
+Result<void> Copier::store_file(const CopyTask& task, const FileInfo& original) const {
+  const Result<DataSource> content = trees_.source.open(trees_.ctx, task.path);
+  RAGFS_PAUSE_POINT("mirror.read");
+  Result<void> stored = content ? store_content(task, original, *content) : std::unexpected(content.error());
+  if (stored || stored.error().code != ErrorCode::io) return stored;
+
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> current, trees_.find_original(task.path));
+  if (!current || is_same_state(original, current)) return stored;
+  // The file has changed while it was read, and may do so during every attempt.
+  RAGFS_ASSIGN_OR_RETURN(const DataSource snapshot,
+                         open_changing_file(trees_.ctx, trees_.source.fs(), task.path, current->size));
+  RAGFS_PAUSE_POINT("mirror.read");
+  return store_content(task, original, snapshot);
+}
+
+Result<void> Copier::store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const {
+  const Context& ctx = trees_.ctx;
+  RAGFS_ASSIGN_OR_RETURN(const bool is_plaintext, trees_.primary.tree().lacks_encryption(ctx, task.path, content.size));
+  if (!task.copy || !(is_plaintext || keeps_old_copy(task, content.size))) {
+    RAGFS_RETURN_IF_ERROR(write(task, content));
+    return store_attributes(task.path, original, is_plaintext);
+  }
+  // An operator's repair also finds damage that has left the copy's version unchanged.
+  const Result<bool> is_equal = round_.authority >= Authority::repairing
+                                    ? have_same_bytes(trees_.target.open(ctx, task.path), content)
+                                    : trees_.target.has_content(ctx, task.path, *task.copy, content);
+  if (!is_equal.value_or(false)) {
+    if (is_plaintext) RAGFS_RETURN_IF_ERROR(check_was_plaintext(task, content));
+    RAGFS_RETURN_IF_ERROR(replace_keeping_old(task, content));
+  }
+  return store_attributes(task.path, original, is_plaintext);
+}
+
+bool Copier::keeps_old_copy(const CopyTask& task, uint64_t new_bytes) const {
+  // After a loss, an application creates its files again. That must not replace the only copy of the lost ones.
+  if (task.copy->mtime_ns < round_.record().header.held_at_ns) return true;
+  if (task.change.cause == ChangeCause::appended) return new_bytes <= task.copy->size;
+  return task.change.cause != ChangeCause::written;
+}
+
+Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
+  if (round_.attributes.get(task.path).is_plaintext) return {};
+  if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {  // nothing is recorded about such a copy
+    RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
+    if (is_text(bytes.view())) return {};
+  }
+  return fail(ErrorCode::invalid_data,
+              fmt::format("{}: the file has lost its encryption header, so its copy is kept; bring that back with "
+                          "`ragfs backup restore PATH --overwrite`, or write the file through RAGFS",
+                          task.path.text()));
+}
+
+Result<void> Copier::replace_keeping_old(const CopyTask& task, const DataSource& content) const {
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Path> kept, round_.trash.keep_copy(task.path, *task.copy));
+  Result<void> written = write(task, content);
+  if (written || !kept) return written;
+  // Each retry would otherwise add the same contents to the trash.
+  const Error& error = written.error();
+  const bool may_be_applied_later =
+      error.flags.outcome_unknown || error.code == ErrorCode::timeout || error.code == ErrorCode::network;
+  if (may_be_applied_later) return written;
+  const bool is_intact = is_same_state(*task.copy, trees_.find_copy(task.path).value_or(std::nullopt));
+  if (is_intact && round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, *kept);
+  return written;
+}
+
+Result<void> Copier::write(const CopyTask& task, const DataSource& content) const {
+  FileSystem& backup = trees_.target.fs();
+  RAGFS_RETURN_IF_ERROR(round_.lease.renew());
+  if (!task.copy) {
+    RAGFS_RETURN_IF_ERROR(backup.ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
+  } else if ((task.copy->mode & 0200) == 0) {  // the copy of a read-only file
+    RAGFS_RETURN_IF_ERROR(backup.chmod(trees_.ctx, task.path, (task.copy->mode & kCopiedModeBits) | 0200));
+  }
+  const auto read = [&](uint64_t offset, uint64_t size) -> Result<Bytes> {
+    ++trees_.counters.steps;
+    Result<Bytes> chunk = content.read(offset, size);
+    RAGFS_RETURN_IF_ERROR(round_.lease.renew());  // a long upload must not be completed after a promotion
+    return chunk;
+  };
+  // We have just looked at the path, so an object store need not repeat these checks.
+  Context ctx = trees_.ctx;
+  ctx.expects_no_directory = true;
+  ctx.expects_parent = task.copy.has_value();
+  RAGFS_RETURN_IF_ERROR(trees_.target.write(ctx, task.path, {content.size, read}));
+  ++trees_.counters.copied;
+  return {};
+}
+
+Result<void> Copier::store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const {
+  CopyAttributes attributes{.is_plaintext = is_plaintext};
+  if (stores_modes(trees_.source.fs())) {
+    const uint32_t mode = original.mode & kCopiedModeBits;
+    RAGFS_ASSIGN_OR_RETURN(const FileInfo copy, apply_mode(path, original));
+    if (round_.attributes.implied_mode(copy) != mode) attributes.mode = mode;
+  }
+  round_.attributes.set(path, attributes);
+  return {};
+}
+
+Result<FileInfo> Copier::apply_mode(PathView path, const FileInfo& original) const {
+  FileSystem& backup = trees_.target.fs();
+  if (!stores_modes(backup)) return FileInfo{.kind = original.kind};
+  // The mirror must remain able to read a file, and to change a directory.
+  const uint32_t mode = (original.mode & kCopiedModeBits) | (original.is_dir() ? 0700 : 0400);
+  RAGFS_ASSIGN_OR_RETURN(FileInfo copy, backup.stat(trees_.ctx, path));
+  if ((copy.mode & kCopiedModeBits) == mode || !round_.record().owns(path)) return copy;
+  RAGFS_RETURN_IF_ERROR(round_.lease.renew());
+  (void)backup.chmod(trees_.ctx, path, mode);  // not every disk stores modes
+  return backup.stat(trees_.ctx, path);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,68 @@
+// Copier: gives paths of a backup the current contents and modes of the primary. Pruner removes the surplus.
+//
+// Any number of them may work on one backup, in any process, without a lock. One may therefore write an old state over
+// the newer copy of another. To repair that, each one looks at the primary again after it has changed the backup, and
+// repeats the path if the state is no longer the one that it copied. The last one to write a path has thus either
+// copied the final state, or will copy again.
+// Thread safety: belongs to the thread of its round.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+
+#include "ragfs/mirror/round.h"
+
+namespace ragfs {
+
+enum class CopyOutcome : uint8_t {
+  file,
+  directory,  // without its entries
+  absent,     // the primary has nothing to copy there. Symlinks and special files count as absent.
+  vanished,   // the original was removed while it was copied
+  blocked,    // the primary has a file, and the backup a directory
+};
+
+struct CopyTask {
+  Path path;
+  Change change = {};
+  bool has_two_kinds = false;  // an S3 backup has both a file and a directory there
+
+  // Set by Copier:
+  Result<CopyOutcome> outcome = CopyOutcome::absent;
+  std::optional<FileInfo> copy = {};  // the previous one; for `vanished`, the new one
+  std::optional<Change> repeat = {};
+};
+
+class Copier {
+ public:
+  // Borrows `round`.
+  explicit Copier(Round& round) : round_(round), trees_(round.trees) {}
+
+  // Sets the outcome of each task. Their paths must differ. Errors: those of BackupLease, which concern all tasks.
+  Result<void> copy(std::span<CopyTask> tasks);
+
+ private:
+  void copy_ancestors(std::span<const PathView> paths);
+
+  // These run on several threads.
+  void run(CopyTask& task) const;
+  Result<CopyOutcome> copy_and_recheck(CopyTask& task) const;
+  Result<CopyOutcome> store(CopyTask& task, const FileInfo& original) const;
+  Result<void> store_directory(const CopyTask& task, const FileInfo& original) const;
+  Result<void> store_file(const CopyTask& task, const FileInfo& original) const;
+  Result<void> store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const;
+  bool keeps_old_copy(const CopyTask& task, uint64_t new_bytes) const;
+  // Errors: invalid_data if unencrypted `content` would replace the copy of an encrypted file.
+  Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
+  Result<void> replace_keeping_old(const CopyTask& task, const DataSource& content) const;
+  Result<void> write(const CopyTask& task, const DataSource& content) const;
+  Result<void> store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const;
+  // Gives the copy as much of the mode as possible, and returns its kind and mode.
+  Result<FileInfo> apply_mode(PathView path, const FileInfo& original) const;
+
+  Round& round_;
+  const TreePair& trees_;
+};
+
+}  // namespace ragfs

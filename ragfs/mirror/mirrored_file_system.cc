@@ -1,0 +1,156 @@
+#include "ragfs/mirror/mirrored_file_system.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "ragfs/fs/file_system_wrapper.h"
+
+namespace ragfs {
+namespace {
+
+// A rejected call is not reported: its path may be one that the mirror could never read either.
+// In S3, a move or a recursive removal can end with lock_conflict or would_block after its first steps.
+bool may_have_applied(ErrorCode code) {
+  constexpr ErrorCode kCodes[] = {
+      ErrorCode::io,         ErrorCode::network,   ErrorCode::timeout,           ErrorCode::internal,
+      ErrorCode::full,       ErrorCode::cancelled, ErrorCode::cache_not_updated, ErrorCode::lock_conflict,
+      ErrorCode::would_block};
+  return std::ranges::count(kCodes, code) > 0;
+}
+
+// A removal of a subtree can also meet a protected file or a new one, after it has removed others.
+bool may_have_applied(ErrorCode code, const Removal& removal) {
+  const bool is_obstacle = code == ErrorCode::permission_denied || code == ErrorCode::directory_not_empty;
+  return may_have_applied(code) || (is_obstacle && removal.scope == ChangeScope::subtree);
+}
+
+class MirroredFileSystem final : public FileSystemWrapper {
+ public:
+  MirroredFileSystem(std::shared_ptr<FileSystem> inner, std::vector<std::shared_ptr<Mirror>> mirrors)
+      : FileSystemWrapper(std::move(inner)), mirrors_(std::move(mirrors)) {}
+
+  FlaggedResult<void> create(const Context& ctx, PathView path) override {
+    return report(inner_->create(ctx, path), path);
+  }
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
+    return report(inner_->mkdir(ctx, path, mode), path);
+  }
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
+    return run_removal(ctx, {Path(path)}, [&] { return inner_->remove(ctx, path); });
+  }
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+    return run_removal(ctx, {Path(path), ChangeScope::subtree}, [&] { return inner_->remove_all(ctx, path); });
+  }
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                            WriteFlag flag) override {
+    const ChangeCause cause = flag == WriteFlag::append ? ChangeCause::appended : ChangeCause::written;
+    return report(inner_->write(ctx, path, data, offset, flag), path, cause);
+  }
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
+    return report(inner_->write_from(ctx, path, source, flag), path, ChangeCause::written);
+  }
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override {
+    FlaggedResult<bool> written = inner_->compare_and_write(ctx, path, expected, replacement);
+    if (!written.value_or(true)) return written;
+    return report(std::move(written), path, ChangeCause::written);
+  }
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
+    return run_removal(ctx, {Path(path)}, [&] { return inner_->compare_and_remove(ctx, path, expected); });
+  }
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
+    return report(inner_->truncate(ctx, path, size), path, ChangeCause::written);
+  }
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override {
+    return report(inner_->touch(ctx, path), path);
+  }
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
+    return report(inner_->chmod(ctx, path, mode), path);
+  }
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
+    return report(inner_->ensure_parent_dirs(ctx, path, mode), path.parent());
+  }
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
+    const Removal move{Path(from), ChangeScope::subtree, Path(to)};
+    return run_removal(ctx, move, [&] { return inner_->rename(ctx, from, to); });
+  }
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
+    const Removal move{Path(from), ChangeScope::path, Path(to)};
+    return run_removal(ctx, move, [&] { return inner_->replace(ctx, from, to); });
+  }
+  Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
+    return report(inner_->copy(ctx, from, to), to, ChangeCause::written);
+  }
+  std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
+    std::vector<Result<WriteResult>> results = inner_->write_many(ctx, items);
+    for (size_t i = 0; i < results.size(); ++i) {
+      results[i] = report(std::move(results[i]), items[i].path, ChangeCause::written);
+    }
+    return results;
+  }
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override {
+    std::vector<Result<WriteResult>> results = inner_->copy_many(ctx, items);
+    for (size_t i = 0; i < results.size(); ++i) {
+      results[i] = report(std::move(results[i]), items[i].to, ChangeCause::written);
+    }
+    return results;
+  }
+
+ private:
+  void enqueue(PathView path, Change change) const {
+    for (const auto& mirror : mirrors_) mirror->add_change(path, change);
+  }
+
+  template <typename R>
+  R report(R result, PathView path, ChangeCause cause = ChangeCause::unknown) const {
+    if (result.has_value()) {
+      enqueue(path, {.cause = cause});
+    } else if (may_have_applied(result.error().code)) {
+      enqueue(path, {});
+    }
+    return result;
+  }
+
+  // The backup has a file only under the path that contains no symlink.
+  Path real_path(const Context& ctx, const Path& path) const {
+    if (!traits().symlinks) return path;
+    const Result<Path> parent = inner_->resolve(ctx, path.view().parent());
+    return parent ? Path::join(*parent, path.view().name()).value_or(path) : path;
+  }
+
+  template <typename Mutation>
+  std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
+    removal.path = real_path(ctx, removal.path);
+    if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
+    const Context log_ctx{.deadline = ctx.deadline, .cancelled = ctx.cancelled};  // without the locks and conditions
+    std::vector<std::pair<RemovalLog*, std::string>> records;
+    for (const auto& mirror : mirrors_) {
+      if (!mirror->records_removal_of(removal.path)) continue;
+      records.emplace_back(&mirror->removals(), mirror->removals().begin(log_ctx, removal));
+    }
+
+    auto result = mutate();
+    if (!result.has_value() && !may_have_applied(result.error().code, removal)) {
+      for (const auto& [log, name] : records) log->cancel(log_ctx, name);
+      return result;
+    }
+    const ChangeCause cause = result.has_value() ? ChangeCause::written : ChangeCause::unknown;
+    if (removal.moved_to) enqueue(*removal.moved_to, {removal.scope, cause});
+    enqueue(removal.path, {removal.scope, ChangeCause::removed});
+    for (const auto& [log, name] : records) log->end(name);
+    return result;
+  }
+
+  const std::vector<std::shared_ptr<Mirror>> mirrors_;
+};
+
+}  // namespace
+
+std::shared_ptr<FileSystem> with_mirrors(std::shared_ptr<FileSystem> files,
+                                         std::vector<std::shared_ptr<Mirror>> mirrors) {
+  if (mirrors.empty()) return files;
+  return std::make_shared<MirroredFileSystem>(std::move(files), std::move(mirrors));
+}
+
+}  // namespace ragfs

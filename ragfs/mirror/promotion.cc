@@ -1,0 +1,118 @@
+#include "ragfs/mirror/promotion.h"
+
+#include <algorithm>
+#include <atomic>
+#include <utility>
+
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/file_system_wrapper.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/reserved_paths.h"
+#include "ragfs/mirror/backup_lease.h"
+#include "ragfs/mirror/record_file.h"
+
+namespace ragfs {
+namespace {
+
+// A mirror's lease, and as long again for the requests that it has sent.
+constexpr int64_t kPromotionWaitMs = 2 * BackupLease::kLeaseMs;
+
+Result<bool> needs_promotion(const Context& ctx, FileSystem& raw) {
+  const Result<OwnershipRecord> record = read_ownership_record(ctx, raw);
+  if (record) return record->header.primary_id != 0 || record->header.role == BackupRole::promoting;
+  const Error& error = record.error();
+  if (error.code == ErrorCode::invalid_data) return true;  // the advice for a damaged record is to delete it
+  if (error.code == ErrorCode::is_a_directory) return false;
+  // S3 denies access to a missing key unless the user may list it.
+  if (error.code == ErrorCode::permission_denied && error.sys_errno == 0) return false;
+  return std::unexpected(error);
+}
+
+Result<void> store_role(const Context& ctx, FileSystem& raw, BackupRole role) {
+  OwnershipRecord record;
+  record.header.role = role;
+  return update_file(ctx, raw, PathView::from_normal(kMirrorRecordPath),
+                     [&](const std::optional<Bytes>&) { return record.encode(); });
+}
+
+constexpr bool is_mutation(Operation operation) {
+  switch (operation) {
+    case Operation::read:
+    case Operation::read_dir:
+    case Operation::read_internal_dir:
+    case Operation::read_dirs_below:
+    case Operation::stat:
+    case Operation::exists:
+    case Operation::version:
+    case Operation::resolve:
+    case Operation::tree:
+    case Operation::glob:
+    case Operation::grep:
+    case Operation::sync: return false;
+    default: return true;
+  }
+}
+
+class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSystem> {
+ public:
+  PromotingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<FileSystem> raw)
+      : ForwardingFileSystem(std::move(inner)), raw_(std::move(raw)) {}
+
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+    RAGFS_RETURN_IF_ERROR(promote_once(ctx));
+    if (!path.is_root()) return inner_->remove_all(ctx, path);
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, inner_->read_internal_dir(ctx, path));
+    if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name)) return inner_->remove_all(ctx, path);
+    for (const FileInfo& entry : entries) {
+      RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, entry.name));
+      if (is_reserved_path(child)) continue;
+      FlaggedResult<void> removed = inner_->remove_all(ctx, child);
+      if (!removed && removed.error().code != ErrorCode::not_found) return removed;
+    }
+    return {};
+  }
+
+ private:
+  friend ForwardingFileSystem;
+
+  auto forward(Operation operation, const Context& ctx, const auto& call) -> decltype(call(*inner_)) {
+    if (is_mutation(operation)) RAGFS_RETURN_IF_ERROR(promote_once(ctx));
+    return call(*inner_);
+  }
+  auto forward_batch(Operation operation, const Context& ctx, size_t count, const auto& call) {
+    using Results = decltype(call(*inner_));
+    const Result<void> ready = is_mutation(operation) ? promote_once(ctx) : Result<void>();
+    if (!ready) return Results(count, typename Results::value_type(std::unexpected(ready.error())));
+    return call(*inner_);
+  }
+
+  Result<void> promote_once(const Context& ctx) {
+    if (is_primary_) return {};
+    RAGFS_RETURN_IF_ERROR(promote({.deadline = ctx.deadline, .cancelled = ctx.cancelled}, *raw_));
+    is_primary_ = true;
+    return {};
+  }
+
+  const std::shared_ptr<FileSystem> raw_;
+  std::atomic<bool> is_primary_{false};
+};
+
+}  // namespace
+
+Result<void> promote(const Context& ctx, FileSystem& raw) {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_backup, needs_promotion(ctx, raw));
+  if (!is_backup) return {};
+  RAGFS_RETURN_IF_ERROR(store_role(ctx, raw, BackupRole::promoting));
+  // This wait ignores the deadline. Callers with short ones would otherwise never complete the promotion.
+  const Deadline end = Deadline::in_ms(kPromotionWaitMs);
+  OneShotEvent().wait_until(end);
+  if (!end.expired()) return fail(ErrorCode::cancelled, "interrupted while a backup was promoted; try again");
+  return store_role({.cancelled = ctx.cancelled}, raw, BackupRole::promoted);
+}
+
+std::shared_ptr<FileSystem> with_promotion(std::shared_ptr<FileSystem> files, std::shared_ptr<FileSystem> raw) {
+  return std::make_shared<PromotingFileSystem>(std::move(files), std::move(raw));
+}
+
+}  // namespace ragfs

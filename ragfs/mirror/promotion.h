@@ -1,0 +1,21 @@
+// Promotion: a backup that is mounted and written becomes a primary, and refuses its old mirror from then on.
+//
+// Any storage may be a backup, so a mount needs this layer even if it has no backups of its own.
+// Thread safety: that of the inner file system.
+#pragma once
+
+#include <memory>
+
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+// If `raw` is a backup, marks it as promoted, and waits until the leases of its mirrors have ended (backup_lease.h).
+// Errors: those of the storage; timeout.
+Result<void> promote(const Context& ctx, FileSystem& raw);
+
+// Returns `files` with a layer that calls promote() before the first mutation. `raw` is the storage of `files`.
+// The layer also keeps the trash and the mirror's state when the root is emptied.
+std::shared_ptr<FileSystem> with_promotion(std::shared_ptr<FileSystem> files, std::shared_ptr<FileSystem> raw);
+
+}  // namespace ragfs

@@ -1,0 +1,209 @@
+#include "ragfs/mirror/pruner.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/walk.h"
+#include "ragfs/mirror/copier.h"
+#include "ragfs/mirror/parallel.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxSurplusRoots = 16'384;
+constexpr size_t kMaxLostEntries = 65'536;
+constexpr Change kRemoved{ChangeScope::subtree, ChangeCause::removed};
+
+}  // namespace
+
+Result<void> Pruner::add(PathView root, FileKind kind) {
+  const OwnershipRecord& record = round_.record();
+  if (kind == FileKind::other || !(record.owns(root) || record.is_shared(root))) return {};
+  roots_.emplace(root.text(), kind);
+  return roots_.size() < kMaxSurplusRoots ? Result<void>() : remove_explained();
+}
+
+Result<void> Pruner::read_removals() {
+  RAGFS_ASSIGN_OR_RETURN(const Removals removals, round_.removals.read(trees_.ctx));
+  for (const auto& [name, removal] : removals) explained_.add(removal);
+  return {};
+}
+
+bool Pruner::is_below_root(PathView path) const {
+  for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
+    const auto root = roots_.find(dir.text());
+    if (root != roots_.end() && root->second == FileKind::directory) return true;
+  }
+  return false;
+}
+
+Result<void> Pruner::remove_explained() {
+  if (roots_.empty()) return {};
+  RAGFS_PAUSE_POINT("mirror.prune");
+  RAGFS_RETURN_IF_ERROR(read_removals());
+  for (const auto& [text, kind] : roots_) {
+    const PathView root = PathView::from_normal(text);
+    if (is_below_root(root)) continue;
+    RAGFS_RETURN_IF_ERROR(kind == FileKind::directory ? classify_subtree(root) : classify(root, false));
+  }
+  roots_.clear();
+  return remove_batch();
+}
+
+Result<void> Pruner::classify_subtree(PathView root) {
+  std::vector<Path> open_directories = {Path(root)};
+  const auto close_directories = [&](size_t depth) -> Result<void> {
+    for (; open_directories.size() > depth; open_directories.pop_back()) {
+      RAGFS_RETURN_IF_ERROR(classify(open_directories.back(), /*is_directory=*/true));
+    }
+    return {};
+  };
+  const auto visit = [&](const WalkItem& item) -> Result<bool> {
+    RAGFS_RETURN_IF_ERROR(close_directories(item.depth));
+    if (item.info->is_dir()) {
+      open_directories.emplace_back(item.path);
+    } else {
+      RAGFS_RETURN_IF_ERROR(classify(item.path, /*is_directory=*/false));
+    }
+    return true;
+  };
+  WalkRules rules{.reach = WalkReach::all_listings};
+  rules.enter = [&](const WalkItem& item) {
+    return round_.record().owns(item.path) || round_.record().is_shared(item.path);
+  };
+  rules.on_unreadable = [&](PathView dir) {
+    round_.note_failure(dir, kRemoved, fail_at(ErrorCode::permission_denied, dir).error());
+  };
+  WalkSource listings(*trees_.copies.raw, trees_.ctx);
+  Result<void> walked = walk(listings, root, rules, visit);  // removes only entries that it has passed
+  if (!walked && !is_absence(walked.error().code)) return walked;
+  return close_directories(0);
+}
+
+Result<void> Pruner::classify(PathView path, bool is_directory) {
+  ++trees_.counters.steps;
+  if (!round_.record().owns(path)) return {};
+  // No call can remove an object whose key is not a path.
+  if (trees_.target.fs().traits().object_store && path.name().starts_with(s3::kUnreadablePrefix)) return {};
+  if (!is_directory) ++counts_.surplus_files;
+  // No operator can reach a backup in the memory of a process, so it must not wait for one.
+  const bool accepts_loss = round_.authority == Authority::forcing || !trees_.backup.options().is_persistent;
+  if (accepts_loss || explained_.explains(path)) {
+    batch_.push_back({Path(path), is_directory});
+    return batch_.size() < kMirrorBatchPaths ? Result<void>() : remove_batch();
+  }
+  if (!is_directory) ++counts_.lost_files;
+  // Directories get only half of the room, so that a loss within the limits is always listed completely.
+  const size_t room = is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
+  if (lost_.size() < room) lost_.push_back({Path(path), is_directory});
+  return {};
+}
+
+// The order matters. A record is stored before its file is removed, and retired after the copy is. A file that is
+// absent, then has no record, and then still has a copy, was therefore not removed through RAGFS.
+Result<void> Pruner::recheck_lost() {
+  const auto listed_files = [&] {
+    return static_cast<uint64_t>(std::ranges::count(lost_, false, &Entry::is_directory));
+  };
+  const uint64_t before = listed_files();
+  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.source.fs(), /*is_present=*/false));
+  RAGFS_RETURN_IF_ERROR(read_removals());
+  std::erase_if(lost_, [&](const Entry& entry) { return explained_.explains(entry.path); });
+  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.target.fs(), /*is_present=*/true));
+  if (listed_files() != before && counts_.lost_files > before) {
+    return fail(ErrorCode::would_block, "too many files have changed during the comparison; trying again");
+  }
+  counts_.lost_files -= before - listed_files();
+  return {};
+}
+
+Result<void> Pruner::keep_lost_if(FileSystem& files, bool is_present) {
+  std::vector<PathView> paths;
+  for (const Entry& entry : lost_) paths.push_back(entry.path);
+  const std::vector<Result<FileInfo>> found = files.stat_many(trees_.ctx, paths);
+  std::vector<Entry> kept;
+  for (size_t i = 0; i < lost_.size(); ++i) {
+    if (!found[i] && !is_absence(found[i].error().code)) return std::unexpected(found[i].error());
+    const bool is_file = found[i] && !found[i]->is_dir();
+    if (lost_[i].is_directory || is_file == is_present) kept.push_back(lost_[i]);
+  }
+  lost_ = std::move(kept);
+  return {};
+}
+
+Result<void> Pruner::remove_lost() {
+  if (lost_.empty()) return {};
+  RAGFS_RETURN_IF_ERROR(round_.lease.check());  // files are also absent from a disk that has just been unmounted
+  if (round_.record().is_held()) return {};     // by another process, since this round began
+  for (Entry& entry : std::exchange(lost_, {})) {
+    batch_.push_back(std::move(entry));
+    if (batch_.size() >= kMirrorBatchPaths) RAGFS_RETURN_IF_ERROR(remove_batch());
+  }
+  return remove_batch();
+}
+
+Result<void> Pruner::remove_batch() {
+  std::vector<Entry> entries = std::exchange(batch_, {});
+  if (entries.empty()) return {};
+  RAGFS_RETURN_IF_ERROR(copy_destinations(entries));
+  RAGFS_RETURN_IF_ERROR(round_.begin_batch());
+  run_in_parallel(trees_.ctx, entries.size(), [&](size_t i) {
+    Entry& entry = entries[i];
+    if (!entry.is_directory && entry.is_removed.has_value()) entry.is_removed = remove(entry);
+  });
+  for (Entry& entry : entries) {
+    if (entry.is_directory) entry.is_removed = remove(entry);
+    if (entry.has_returned) round_.repeat(entry.path, {.scope = ChangeScope::subtree});
+    if (!entry.is_removed.has_value()) round_.note_failure(entry.path, kRemoved, entry.is_removed.error());
+    if (!entry.is_removed.value_or(false)) continue;
+    // In an object store, a directory can disappear with its last entry.
+    round_.enqueue(entry.path.view().parent(), {});
+    if (!entry.is_directory) {
+      ++counts_.removed_files;
+      ++trees_.counters.removed;
+    }
+  }
+  return round_.end_batch();
+}
+
+Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
+  std::map<Path, std::vector<Entry*>> sources;  // by destination
+  for (Entry& entry : entries) {
+    if (entry.is_directory) continue;
+    for (const Path& destination : explained_.destinations_of(entry.path)) {
+      if (!trees_.primary.is_excluded(destination)) sources[destination].push_back(&entry);
+    }
+  }
+  std::vector<CopyTask> tasks;
+  for (const auto& [destination, moved] : sources) tasks.push_back({destination});
+  RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
+  for (const CopyTask& task : tasks) {
+    if (task.outcome) continue;
+    for (Entry* const entry : sources[task.path]) entry->is_removed = std::unexpected(task.outcome.error());
+  }
+  return {};
+}
+
+Result<bool> Pruner::remove(Entry& entry) const {
+  if (trees_.ctx.should_stop()) return fail_at(ErrorCode::timeout, entry.path);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> before, trees_.find_original(entry.path));
+  if (before && before->is_dir() == entry.is_directory) return false;
+
+  const Trash& trash = round_.trash;
+  const Result<void> removed = entry.is_directory ? trash.remove_directory(entry.path) : trash.remove_file(entry.path);
+  ++trees_.counters.steps;
+  // Another process may have copied a new file of this name just before.
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(entry.path));
+  entry.has_returned = removed && after.has_value();
+  if (removed) return true;
+  if (removed.error().code == ErrorCode::directory_not_empty) return false;  // it has lost files, or new ones
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> copy, trees_.find_copy(entry.path));
+  if (copy && copy->is_dir() == entry.is_directory) return std::unexpected(removed.error());
+  entry.has_returned = after.has_value();
+  return entry.is_directory;  // another process was first, or the directory has disappeared with its last file
+}
+
+}  // namespace ragfs

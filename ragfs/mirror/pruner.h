@@ -1,0 +1,72 @@
+// Pruner: moves the copies that have lost their originals to the trash.
+//
+// A copy that the RemovalLog explains is removed, but only after the backup has the file under its new name. The others
+// are *lost*. They are collected, so that the caller can decide on all of them together.
+// Thread safety: belongs to the thread of its round.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "ragfs/mirror/round.h"
+
+namespace ragfs {
+
+class Pruner {
+ public:
+  struct Counts {
+    uint64_t surplus_files = 0;  // explained or lost
+    uint64_t lost_files = 0;
+    uint64_t removed_files = 0;
+  };
+
+  // Borrows `round`.
+  explicit Pruner(Round& round) : round_(round), trees_(round.trees) {}
+
+  // The methods pass the failure of one path to Round::note_failure(). Their errors concern the whole round.
+
+  // Adds a file or a subtree of the backup that the primary lacks. Unrelated data in it is ignored.
+  Result<void> add(PathView root, FileKind kind);
+  // Explains a copy that this round has written too late. The record of its removal may be retired already.
+  void explain(PathView path) { explained_.add({Path(path)}); }
+  // Call this after the last add().
+  Result<void> remove_explained();
+  // Looks at the lost files again, and drops those that only a concurrent change made appear lost.
+  Result<void> recheck_lost();
+  Result<void> remove_lost();
+
+  const Counts& counts() const { return counts_; }
+
+ private:
+  struct Entry {
+    Path path;
+    bool is_directory = false;
+    Result<bool> is_removed = false;
+    bool has_returned = false;  // the primary has the path again
+  };
+
+  Result<void> read_removals();
+  bool is_below_root(PathView path) const;
+  // Passes the subtree to classify(), each directory after its entries.
+  Result<void> classify_subtree(PathView root);
+  Result<void> classify(PathView path, bool is_directory);
+  Result<void> remove_batch();
+  // Sets an error in the entries whose destination could not be copied.
+  Result<void> copy_destinations(std::span<Entry> entries);
+  Result<bool> remove(Entry& entry) const;
+  // Keeps the lost files whose presence in `files` equals `is_present`, and all directories.
+  Result<void> keep_lost_if(FileSystem& files, bool is_present);
+
+  Round& round_;
+  const TreePair& trees_;
+  std::map<std::string, FileKind, std::less<>> roots_;
+  RemovalIndex explained_;
+  std::vector<Entry> batch_;
+  std::vector<Entry> lost_;  // bounded; `counts_` includes the rest
+  Counts counts_;
+};
+
+}  // namespace ragfs

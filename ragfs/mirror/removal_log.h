@@ -1,0 +1,91 @@
+// RemovalLog: the removals and renames through RAGFS that one backup may not have yet.
+//
+// It tells a deliberate removal from a loss. Each one is stored as a file in the primary before it begins, so all hosts
+// know it, also after a kill. The file is deleted once the backup has the change.
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/file_system.h"
+#include "ragfs/mirror/change_set.h"
+
+namespace ragfs {
+
+struct Removal {
+  // Errors: invalid_data.
+  static Result<Removal> decode(std::string_view bytes);
+  std::string encode() const;
+
+  Path path;
+  ChangeScope scope = ChangeScope::path;
+  std::optional<Path> moved_to = {};
+  int64_t began_at_ns = 0;  // since 1970-01-01 UTC
+};
+
+using Removals = std::map<std::string, Removal>;  // by file name, which sorts them by time
+
+// Finds the removals of a path. A value type.
+class RemovalIndex {
+ public:
+  void add(const Removal& removal) { by_path_.emplace(removal.path.text(), removal); }
+  bool explains(PathView path) const { return !covering(path).empty(); }
+  // Returns the paths that the file may have been renamed to, also in several steps.
+  std::vector<Path> destinations_of(PathView file) const;
+
+ private:
+  std::vector<const Removal*> covering(PathView path) const;
+
+  std::multimap<std::string, Removal, std::less<>> by_path_;
+};
+
+class RemovalLog {
+ public:
+  // Borrows `primary`, which is the storage below any encryption.
+  RemovalLog(FileSystem& primary, std::string_view backup_name);
+
+  // Records a removal that is about to begin. Pass the result to end() or cancel(). It never fails, because a full disk
+  // must allow removals; only this process then knows the record.
+  std::string begin(const Context& ctx, Removal removal);
+  // The mutation has returned, and its paths are queued.
+  void end(const std::string& name);
+  // The mutation was rejected.
+  void cancel(const Context& ctx, const std::string& name);
+
+  // Returns the records of all processes. Errors: those of the storage.
+  Result<Removals> read(const Context& ctx) const;
+  // Returns the records of this process whose mutations have returned. Sends no request.
+  Removals own_ended() const;
+  // Returns the records of all processes whose mutations have evidently ended. Errors: those of the storage.
+  Result<Removals> read_ended(const Context& ctx) const;
+  // Deletes the records of `applied` that no `unfinished` path needs. After an error, a later comparison does that.
+  void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
+
+  // The parent retires the records from before fork().
+  void reset_in_child();
+
+ private:
+  struct OwnRecord {
+    Removal removal;
+    size_t running = 1;  // mutations; only the overflow record has several
+  };
+
+  Path file_of(std::string_view name) const { return *Path::join(directory_, name); }
+  void store(const Context& ctx, const std::string& name, const Removal& removal) const;
+  // Returns false if a mutation of this process still needs the record.
+  bool try_forget(const std::string& name, const Removal& applied);
+
+  FileSystem& primary_;
+  const Path directory_;
+  mutable Mutex mutex_;
+  std::map<std::string, OwnRecord> own_ RAGFS_GUARDED_BY(mutex_);
+  std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);  // a full log records the subtree of the root instead
+};
+
+}  // namespace ragfs

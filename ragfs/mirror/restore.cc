@@ -1,0 +1,245 @@
+#include "ragfs/mirror/restore.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <deque>
+#include <ranges>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/tree_compare.h"
+#include "ragfs/fs/walk.h"
+#include "ragfs/mirror/attribute_table.h"
+#include "ragfs/mirror/ownership_record.h"
+#include "ragfs/mirror/parallel.h"
+#include "ragfs/mirror/trash.h"
+
+namespace ragfs {
+namespace {
+
+// Storage that holds copies, with its records.
+struct CopyStore {
+  CopyStore(const Context& ctx, const StoredTree& stored) : tree(stored), attributes(ctx, *stored.raw) {}
+
+  const StoredTree& tree;
+  AttributeTable attributes;
+  OwnershipRecord record;
+};
+
+// One tree of copies: the backup's root, or a folder of the trash.
+struct CopyFolder {
+  bool has(PathView path) const {
+    const bool is_trash = !root.view().is_root();
+    return !is_reserved_path(path) && (is_trash || store->record.is_restorable(path));
+  }
+
+  const CopyStore* store;
+  Path root;
+};
+
+std::string digits_of(std::string text) {
+  std::erase_if(text, [](char c) { return c < '0' || c > '9'; });
+  return text;
+}
+
+// Visits the folders in the order of their precedence. The first one that has a path decides it.
+class Restorer {
+ public:
+  Restorer(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
+           const std::function<void(const RestoredPath&)>& report)
+      : ctx_(ctx), trees_(trees), root_(root), options_(options), report_(report) {
+    ctx_.bypass_cache = true;
+  }
+
+  Result<void> run() {
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<CopyFolder> folders, list_folders());
+    std::vector<Result<FileInfo>> roots(folders.size());
+    run_in_parallel(ctx_, folders.size(), [&](size_t i) { roots[i] = stat_copy(folders[i], root_); });
+    for (size_t i = 0; i < folders.size(); ++i) {
+      if (!roots[i] && is_absence(roots[i].error().code)) continue;
+      RAGFS_RETURN_IF_ERROR(roots[i]);
+      RAGFS_RETURN_IF_ERROR(restore_from(folders[i], *roots[i]));
+    }
+    for (const auto& [dir, mode] : std::views::reverse(final_modes_)) {
+      RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, dir, mode));
+    }
+    if (has_found_copy_) return {};
+    return fail(ErrorCode::not_found, "neither the backup nor its trash has a copy");
+  }
+
+ private:
+  Result<void> add_trash(const StoredTree& tree, std::vector<CopyFolder>& folders) {
+    CopyStore& store = stores_.emplace_back(ctx_, tree);
+    RAGFS_RETURN_IF_ERROR(store.attributes.load());
+    RAGFS_ASSIGN_OR_RETURN(store.record, read_ownership_record(ctx_, *tree.raw));
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> roots, list_trash_folders(ctx_, *tree.raw));
+    for (const Path& root : roots) {
+      if (digits_of(root.text()) >= options_.as_of.value_or("")) folders.push_back({&store, root});
+    }
+    return {};
+  }
+
+  Result<std::vector<CopyFolder>> list_folders() {
+    std::vector<CopyFolder> folders;
+    RAGFS_RETURN_IF_ERROR(add_trash(trees_.primary, folders));
+    if (trees_.backup) RAGFS_RETURN_IF_ERROR(add_trash(*trees_.backup, folders));
+    std::ranges::sort(folders, {}, &CopyFolder::root);
+    if (trees_.backup) folders.push_back({&stores_.back(), Path()});
+    if (!options_.as_of) std::ranges::reverse(folders);
+    return folders;
+  }
+
+  Result<FileInfo> stat_copy(const CopyFolder& folder, PathView path) const {
+    const Result<Path> stored = Path::concat(folder.root, path);
+    if (!stored || !folder.has(path)) return fail_at(ErrorCode::not_found, path);
+    return folder.store->tree.plain->stat(ctx_, *stored);
+  }
+
+  Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info) {
+    for (size_t depth = 1; depth <= root_.depth(); ++depth) {
+      const PathView path = PathView::from_normal(root_.text().substr(0, root_.prefix_bytes(depth)));
+      RAGFS_ASSIGN_OR_RETURN(const FileInfo info, stat_copy(folder, path));
+      add(folder, path, info);
+    }
+    Result<void> walked = root_info.is_dir() ? add_subtree(folder) : Result<void>();
+    restore_batch(folder);
+    return walked;
+  }
+
+  Result<void> add_subtree(const CopyFolder& folder) {
+    WalkRules rules{.reach = WalkReach::all_listings};
+    rules.enter = [&](const WalkItem& item) { return folder.has(item.path.relative_to(folder.root)); };
+    WalkSource listings(*folder.store->tree.plain, ctx_);
+    return walk(listings, *Path::concat(folder.root, root_), rules, [&](const WalkItem& item) -> Result<bool> {
+      add(folder, item.path.relative_to(folder.root), *item.info);
+      return true;
+    });
+  }
+
+  void add(const CopyFolder& folder, PathView path, const FileInfo& copy) {
+    if (copy.kind == FileKind::other || !folder.has(path)) return;
+    has_found_copy_ = true;
+    const auto parent = is_directory_.find(hash64(path.parent().text()));
+    if (parent == is_directory_.end() || !parent->second) return;
+    const auto [decided, is_first] = is_directory_.emplace(hash64(path.text()), false);
+    if (!is_first) return;
+
+    RestoredPath item{Path(path), folder.root, copy};
+    item.copy.mode = folder.store->attributes.mode_of(*Path::concat(folder.root, path), copy);
+    if (!copy.is_dir()) {
+      batch_.push_back(std::move(item));
+      if (batch_.size() >= kMirrorBatchPaths) restore_batch(folder);
+      return;
+    }
+    item.action = restore_directory(item);
+    decided->second = item.action && *item.action != RestoreAction::kept;
+    report_(item);
+  }
+
+  void restore_batch(const CopyFolder& folder) {
+    std::vector<RestoredPath> items = std::exchange(batch_, {});
+    run_in_parallel(ctx_, items.size(), [&](size_t i) { items[i].action = restore_file(*folder.store, items[i]); });
+    for (const RestoredPath& item : items) {
+      // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones.
+      const bool wants_older = options_.overwrite && !options_.as_of && item.path.view() == root_;
+      if (wants_older && item.action == RestoreAction::equal) is_directory_.erase(hash64(item.path.text()));
+      report_(item);
+    }
+  }
+
+  Result<std::optional<FileInfo>> find_existing(PathView path) const {
+    Result<FileInfo> info = trees_.primary.plain->stat(ctx_, path);
+    if (info) return std::optional(*std::move(info));
+    if (is_absence(info.error().code)) return std::optional<FileInfo>();
+    return std::unexpected(info.error());
+  }
+
+  bool has_mode(uint32_t actual, const RestoredPath& item) const {
+    return !stores_modes(*trees_.primary.raw) || (actual & kCopiedModeBits) == item.copy.mode;
+  }
+
+  Result<RestoreAction> restore_directory(const RestoredPath& item) {
+    RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(trees_.mount, item.path));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> existing, find_existing(item.path));
+    if (existing && !existing->is_dir()) return RestoreAction::kept;
+    const bool may_change_mode = options_.overwrite && item.path.view().is_within(root_);
+    if (existing && (!may_change_mode || has_mode(existing->mode, item))) return RestoreAction::equal;
+    const RestoreAction action = existing ? RestoreAction::overwritten : RestoreAction::restored;
+    if (options_.dry_run) return action;
+
+    if (!existing) RAGFS_RETURN_IF_ERROR(trees_.target.mkdir(ctx_, target, kDefaultDirMode));
+    if (!stores_modes(*trees_.primary.raw)) return action;
+    const uint32_t writable_mode = item.copy.mode | 0700;
+    RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, target, writable_mode));
+    if (writable_mode != item.copy.mode) final_modes_.emplace_back(target, item.copy.mode);
+    return action;
+  }
+
+  // The result borrows `ctx`.
+  Result<DataSource> open_copy(const Context& ctx, const CopyStore& store, const RestoredPath& item) {
+    const Path stored = *Path::concat(item.folder, item.path);
+    RAGFS_ASSIGN_OR_RETURN(DataSource content, ComparedTree(*store.tree.plain, digests_, "copy").open(ctx, stored));
+    RAGFS_ASSIGN_OR_RETURN(const bool is_unencrypted, store.tree.lacks_encryption(ctx, stored, content.size));
+    // The mirror encrypts every copy, but a backup that it took over may have plaintext.
+    const BackupHeader& header = store.record.header;
+    const bool is_by_mirror = header.backup_id != 0 && item.copy.mtime_ns >= header.taken_over_at_ns;
+    if (is_unencrypted && is_by_mirror) {
+      return fail(ErrorCode::invalid_data, "the copy has lost its encryption header; try --as-of or another backup");
+    }
+    return content;
+  }
+
+  // Runs on several threads.
+  Result<RestoreAction> restore_file(const CopyStore& store, const RestoredPath& item) {
+    if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, item.path);
+    RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(trees_.mount, item.path));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> existing, find_existing(item.path));
+    if (existing && existing->kind != FileKind::file) return RestoreAction::kept;
+    if (!existing && options_.dry_run) return RestoreAction::restored;
+    Context as_owner = ctx_;  // in the trash, the path does not start with the account whose key is needed
+    as_owner.account = item.path.text().substr(1, item.path.view().prefix_bytes(1) - 1);
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, open_copy(as_owner, store, item));
+    if (!existing) {
+      RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create_new));
+      return RestoreAction::restored;
+    }
+    const Result<DataSource> current = ComparedTree(*trees_.primary.plain, digests_, "primary").open(ctx_, item.path);
+    if (have_same_bytes(current, content).value_or(false) && has_mode(existing->mode, item)) {
+      return RestoreAction::equal;
+    }
+    if (!options_.overwrite) return RestoreAction::kept;
+    if (!options_.dry_run) RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create));
+    return RestoreAction::overwritten;
+  }
+
+  Result<void> write(PathView target, const DataSource& content, const RestoredPath& item, WriteFlag flag) const {
+    RAGFS_ASSIGN_OR_RETURN(const WriteResult written, trees_.target.write_from(ctx_, target, content, flag));
+    if (has_mode(written.meta.mode, item)) return {};
+    return trees_.target.chmod(ctx_, target, item.copy.mode);
+  }
+
+  Context ctx_;
+  const RestoreTrees& trees_;
+  const PathView root_;
+  const RestoreOptions& options_;
+  const std::function<void(const RestoredPath&)>& report_;
+  std::deque<CopyStore> stores_;
+  DigestCache digests_;
+  std::unordered_map<uint64_t, bool> is_directory_ = {{hash64("/"), true}};  // of the decided paths, by their hash
+  std::vector<RestoredPath> batch_;
+  std::vector<std::pair<Path, uint32_t>> final_modes_;  // of directories that become read-only after their files
+  bool has_found_copy_ = false;
+};
+
+}  // namespace
+
+Result<void> restore_files(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
+                           const std::function<void(const RestoredPath&)>& report) {
+  return Restorer(ctx, trees, root, options, report).run();
+}
+
+}  // namespace ragfs

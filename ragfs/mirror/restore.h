@@ -1,0 +1,50 @@
+// Brings files back from a backup and from its trash, for `ragfs backup restore`.
+//
+// Thread safety: no shared state.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "ragfs/mirror/stored_tree.h"
+
+namespace ragfs {
+
+struct RestoreOptions {
+  bool overwrite = false;  // also replace files and modes that differ
+  bool dry_run = false;
+  // Without it, each path comes from the backup, or else from the newest trash. With it, each path comes from the first
+  // trash since that time, or else from the backup. The digits of YYYYMMDDhhmmss and a fraction, in UTC, or a prefix.
+  std::optional<std::string> as_of = {};
+};
+
+enum class RestoreAction : uint8_t {
+  restored,     // it was missing
+  overwritten,  // its contents or its mode
+  kept,         // it differs, and was not overwritten
+  equal,
+};
+
+struct RestoredPath {
+  Path path;    // relative to the mount
+  Path folder;  // of the trash; the root for a current copy
+  FileInfo copy;
+  Result<RestoreAction> action = RestoreAction::equal;
+};
+
+struct RestoreTrees {
+  FileSystem& target;  // the tree of all mounts, so that the writes take locks and reach the caches
+  PathView mount;
+  StoredTree primary;  // has trash of its own if it was a backup once
+  std::optional<StoredTree> backup = {};
+};
+
+// Restores `root`, which is relative to the mount, with everything below it. Reports each path that has a copy to
+// `report`, on the caller's thread, and continues after one has failed. Needs some 40 bytes of memory for each path.
+// Errors: not_found if `root` has no copy; those of listing the backup.
+Result<void> restore_files(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
+                           const std::function<void(const RestoredPath&)>& report);
+
+}  // namespace ragfs

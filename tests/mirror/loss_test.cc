@@ -1,0 +1,181 @@
+// Tests the trash, the limits of a hold, and the races around them. drills_test.py has the disasters from outside.
+#include <fmt/format.h>
+
+#include <fstream>
+#include <set>
+#include <thread>
+
+#include "ragfs/base/time_text.h"
+#include "ragfs/mirror/record_file.h"
+#include "tests/mirror/mirroring.h"
+#include "tests/support/hooks/pause_points.h"
+
+namespace ragfs {
+namespace {
+
+using Contents = std::multiset<std::string>;
+
+class MirrorLoss : public Mirroring {
+ protected:
+  void SetUp() override {
+    Mirroring::SetUp();
+    config.mounts[0].durability = config.mounts[0].backups[0].durability = "none";
+  }
+
+  // Creates equal files on both sides, which is faster than copying them.
+  void plant_copies(const std::string& dir, int count) {
+    for (int i = 0; i < count; ++i) {
+      for (const host::path& side : {root, backup}) plant(side, {{fmt::format("{}/{}", dir, i), "x"}});
+    }
+  }
+  void plant_trash(int age_days) {
+    const int64_t time_ns = Clock::system().wall_ns() - age_days * (86'400'000 * kNsPerMs);
+    plant(backup / ".ragfs-trash" / format_rfc3339(time_ns).substr(0, 10), {{"000000.0/f", std::to_string(age_days)}});
+  }
+  Contents trash() {
+    Contents found;
+    if (!host::exists(backup / ".ragfs-trash")) return found;
+    for (const auto& [name, text] : files_in(backup / ".ragfs-trash")) found.insert(text);
+    return found;
+  }
+  bool holds_after_losing(int lost, int kept) {
+    plant_copies("lost", lost);
+    plant_copies("kept", kept);
+    EXPECT_EQ(repair(), "ok");
+    host::remove_all(root / "lost");
+    const bool is_held = repair() != "ok";
+    EXPECT_EQ(std::ssize(files_in(backup)), is_held ? lost + kept : kept);
+    EXPECT_EQ(std::ssize(trash()), is_held ? 0 : lost);
+    return is_held;
+  }
+};
+
+TEST_F(MirrorLoss, TenFilesAreRemoved) { EXPECT_FALSE(holds_after_losing(10, 1)); }
+TEST_F(MirrorLoss, ATenthIsRemoved) { EXPECT_FALSE(holds_after_losing(11, 99)); }
+TEST_F(MirrorLoss, MoreThanATenthIsHeld) { EXPECT_TRUE(holds_after_losing(11, 98)); }
+TEST_F(MirrorLoss, MoreThanAThousandFilesAreHeld) { EXPECT_TRUE(holds_after_losing(1'001, 9'100)); }
+
+TEST_F(MirrorLoss, OnlyAnOverwriteThroughRagfsIsFinal) {
+  plant(root, {{"written", "1"}, {"outside", "2"}, {"touched", "3"}, {"again", "4"}, {"d/again", "5"}, {"kind", "6"}});
+  ASSERT_EQ(repair(), "ok");
+  plant(root, {{"outside", "x"}, {"touched", "x"}});
+  host::remove(root / "kind");
+  {
+    const auto instance = command();
+    const auto pause = PausePoints::arm("mirror.read");  // puts the other changes into one round
+    ASSERT_TRUE(store(*instance, "/written", "x"));
+    ASSERT_TRUE(pause->wait_for_arrival());
+    ASSERT_TRUE(instance->fs().touch(ctx, P("/touched")));
+    ASSERT_TRUE(instance->fs().remove(ctx, P("/again")));
+    ASSERT_TRUE(instance->fs().remove_all(ctx, P("/d")));
+    for (const char* path : {"/again", "/d/again", "/kind/f"}) ASSERT_TRUE(store(*instance, path, "x"));
+    pause->release();
+  }
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(files_in(backup), files_in(root));
+  EXPECT_EQ(trash(), (Contents{"2", "3", "4", "5", "6"}));
+}
+
+TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold) {
+  ASSERT_TRUE(holds_after_losing(11, 1));
+  for (const int age_days : {6, 8}) plant_trash(age_days);
+  ASSERT_EQ(repair(), "invalid_operation");
+  EXPECT_EQ(trash(), (Contents{"6", "8"}));
+  plant_copies("lost", 11);
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(trash(), Contents{"6"});
+
+  config.mounts[0].backup_trash_days = 0;
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/lost")));
+  EXPECT_EQ(trash(), Contents{"6"});
+  ASSERT_EQ(repair(), "ok");
+  EXPECT_EQ(trash(), Contents());
+}
+
+TEST_F(MirrorLoss, FirstOverwriteOfAHeldCopyIsKept) {
+  ASSERT_TRUE(holds_after_losing(11, 1));
+  for (const char* text : {"first", "second"}) ASSERT_TRUE(store(*command(), "/lost/0", text));
+  EXPECT_EQ(host_read(backup / "lost/0"), "second");
+  EXPECT_TRUE(trash().contains("x"));
+}
+
+TEST_F(MirrorLoss, OldOrRejectedRemovalExplainsNoLaterLoss) {
+  ASSERT_TRUE(store(*command(), "/lost/f", "1"));
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/lost")));
+  ASSERT_FALSE(command()->fs().remove_all(ctx, P("/lost")));
+  host::remove_all(backup / ".ragfs-trash");
+  EXPECT_TRUE(holds_after_losing(11, 1));
+}
+
+TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
+  plant_copies("d", 20);
+  ASSERT_EQ(repair(), "ok");
+  const auto remover = command();
+  mirror_of(*remover).begin_restore();  // pauses its copying
+  for (int i = 0; i < 20; ++i) ASSERT_TRUE(remover->fs().remove(ctx, P(fmt::format("/d/{}", i))));
+  const auto pause = PausePoints::arm("mirror.prune");
+  const std::jthread comparer([&] { EXPECT_EQ(repair(), "ok"); });
+  EXPECT_TRUE(pause->wait_for_arrival());
+  EXPECT_TRUE(mirror_of(*remover).end_restore(ctx));
+  EXPECT_TRUE(catches_up(*remover));
+  pause->release();
+}
+
+TEST_F(MirrorLoss, EmptyingTheRootIsNoLoss) {
+  plant_copies("d", 20);
+  ASSERT_EQ(repair(), "ok");
+  ASSERT_TRUE(command()->table().remove_all(ctx, PathView()));
+  EXPECT_EQ(trash().size(), 20U);
+  EXPECT_EQ(repair(), "ok");
+}
+
+TEST_F(MirrorLoss, FileThatGrowsDuringEveryAttemptIsCopied) {
+  const std::string start(33 << 20, 'a');
+  plant(root, {{"log", start}});
+  const auto instance = command();
+  mirror_of(*instance).add_change(P("/log"), {});
+  std::ofstream log(root / "log", std::ios::app);
+  ASSERT_TRUE(eventually([&] {
+    log << 'b' << std::flush;
+    return mirror_of(*instance).status().copied_files >= 2;
+  }));
+  ASSERT_TRUE(catches_up(*instance));
+  EXPECT_TRUE(host_read(backup / "log") == host_read(root / "log"));
+  EXPECT_TRUE(trash().empty());
+}
+
+TEST_F(MirrorLoss, CopyThatHasBegunIsNotWrittenAfterAPromotion) {
+  ASSERT_EQ(repair(), "ok");
+  const auto old_primary = command();
+  const auto pause = PausePoints::arm("mirror.read");
+  ASSERT_TRUE(store(*old_primary, "/f", "old primary"));
+  ASSERT_TRUE(pause->wait_for_arrival());
+  EXPECT_TRUE(store(*Instance::open(Config::for_root(backup)).value(), "/f", "new primary"));
+  pause->release();
+  EXPECT_TRUE(reports(*old_primary, "was promoted"));
+  EXPECT_EQ(host_read(backup / "f"), "new primary");
+}
+
+TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues) {
+  ASSERT_TRUE(store(*command(), "/f", "1"));
+  host::copy(root, base / "clone", host::copy_options::recursive);
+  ASSERT_TRUE(store(*command(), "/f", "2"));
+  config.mounts[0].local_dir = base / "clone";
+  for (int i = 0; i < 5; ++i) ASSERT_TRUE(store(*command(), "/f", "clone"));
+  EXPECT_EQ(host_read(backup / "f"), "2");
+  config.mounts[0].local_dir = root;
+  ASSERT_TRUE(store(*command(), "/f", "3"));
+  EXPECT_EQ(host_read(backup / "f"), "3");
+}
+
+TEST_F(MirrorLoss, TakesOverABackupOfRelease03) {
+  const RecordFile record{.numbers = {hash64("id\n")}, .texts = {"+/d"}};
+  plant(root, {{"ragfs-mirror.id", "id\n"}, {"d/f", "new"}});
+  plant(backup, {{".ragfs-mirror.owned", record.encode("ragfs-mirror 1")}, {"d/f", "old"}, {"d/removed", "x"}});
+  ASSERT_TRUE(catches_up(*server()));
+  EXPECT_EQ(files_in(backup), files_in(root));
+  EXPECT_EQ(trash(), (Contents{"old", "x"}));
+}
+
+}  // namespace
+}  // namespace ragfs
