@@ -13,7 +13,7 @@ bool S3Response::is_not_implemented() const {
 }
 
 bool is_transient(int status, const std::optional<S3Error>& error) {
-  if (status == 408 || status == 429 || status >= 500) return status != 501;
+  if (status == 408 || status == 429 || status >= 500) return status != 501 && status != 507;
   if (!error) return false;
   // Concurrent conditional writes (409), or a request body that was sent too slowly (400).
   return error->code == "ConditionalRequestConflict" || error->code == "OperationAborted" ||
