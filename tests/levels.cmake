@@ -24,7 +24,8 @@ set(integration_variants
   "^safety[.]fork[.].*([.]sqlite_memory-|-uncached$)" "^safety[.]path_locks[.].*[.-](redis|sqlite|uncached)$")
 
 # Too slow for the first two levels.
-set(full "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
+set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
+         "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
          "^s3[.]Settings/S3Coherence.*/near_tier" "^contract[.]RedisClusterTls/Provider(Capabilities|Load)"
          "^redis[.]Near/RedisCoherence[.]SlotsMove.*/WithoutNearTier"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"

@@ -15,8 +15,9 @@ namespace {
 
 std::unexpected<Error> refuse_primary(std::string_view problem) {
   return fail(ErrorCode::invalid_operation,
-              fmt::format("the primary {}, so the backup is kept; bring its files back with `ragfs backup restore / "
-                          "--as-of now`, or give them up with `ragfs backup verify --repair --force`",
+              fmt::format("the primary {}, so the backup is kept; `ragfs backup restore / --as-of now` brings back "
+                          "missing files, and `ragfs backup verify --repair --force` moves all other copies that "
+                          "differ to the trash",
                           problem));
 }
 

@@ -21,7 +21,7 @@ enum class ChangeScope : uint8_t {
 
 // Decides whether a replaced copy is kept in the trash. Of several changes to one path, the last in this list counts.
 enum class ChangeCause : uint8_t {
-  appended,  // kept unless the file has grown
+  appended,  // kept unless the new contents start with it
   unknown,   // kept
   written,   // not kept: a write through RAGFS has replaced the contents
   removed,   // kept, because a new file of that name does not make the removal final
@@ -63,15 +63,6 @@ class ChangeSet {
     for (PathView at = root; !at.is_root(); at = at.parent()) {
       const auto above = paths_.find(at.parent().text());
       if (above != paths_.end() && above->second.scope == ChangeScope::subtree) return true;
-    }
-    return false;
-  }
-
-  // Whether a directory above `path` was removed or renamed.
-  bool is_below_removal(PathView path) const {
-    for (PathView at = path; !at.is_root(); at = at.parent()) {
-      const auto above = paths_.find(at.parent().text());
-      if (above != paths_.end() && above->second.cause == ChangeCause::removed) return true;
     }
     return false;
   }

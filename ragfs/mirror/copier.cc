@@ -9,7 +9,6 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/fs/utf8.h"
 #include "ragfs/mirror/changing_file.h"
 #include "ragfs/mirror/ownership.h"
 #include "ragfs/mirror/parallel.h"
@@ -32,11 +31,6 @@ bool has_raced(const CopyTask& task) {
   if (task.outcome) return false;
   const ErrorCode code = task.outcome.error().code;
   return is_absence(code) || code == ErrorCode::already_exists || code == ErrorCode::is_a_directory;
-}
-
-// False for the remains of an encrypted file: ciphertext, zeros, or a part of the magic number.
-bool is_text(std::string_view content) {
-  return !std::string_view("OVE1").starts_with(content) && !content.contains('\0') && is_valid_utf8(content);
 }
 
 }  // namespace
@@ -164,7 +158,8 @@ Result<void> Copier::store_file(const CopyTask& task, const FileInfo& original) 
 Result<void> Copier::store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const {
   const Context& ctx = trees_.ctx;
   RAGFS_ASSIGN_OR_RETURN(const bool is_plaintext, trees_.primary.tree().lacks_encryption(ctx, task.path, content.size));
-  if (!task.copy || !(is_plaintext || keeps_old_copy(task, content.size))) {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_dispensable, is_old_copy_dispensable(task, content));
+  if (!task.copy || (is_dispensable && !is_plaintext)) {
     RAGFS_RETURN_IF_ERROR(write(task, content));
     return store_attributes(task.path, original, is_plaintext);
   }
@@ -179,18 +174,25 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
   return store_attributes(task.path, original, is_plaintext);
 }
 
-bool Copier::keeps_old_copy(const CopyTask& task, uint64_t new_bytes) const {
-  // After a loss, an application creates its files again. That must not replace the only copy of the lost ones.
-  if (task.copy->mtime_ns < round_.record().header.held_at_ns) return true;
-  if (task.change.cause == ChangeCause::appended) return new_bytes <= task.copy->size;
-  return task.change.cause != ChangeCause::written;
+Result<bool> Copier::is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const {
+  if (!task.copy) return true;
+  if (task.change.cause == ChangeCause::written) {
+    // After a loss, an application creates its files again. That must not replace the only copy of the lost ones.
+    return task.copy->mtime_ns >= round_.record().header.held_at_ns;
+  }
+  if (task.change.cause != ChangeCause::appended || content.size <= task.copy->size) return false;
+  // The file may have been damaged before the append.
+  Result<bool> is_prefix =
+      trees_.target.has_content(trees_.ctx, task.path, *task.copy, {task.copy->size, content.read});
+  if (!is_prefix.has_value() && is_prefix.error().code != ErrorCode::io) return false;  // io: see store_file()
+  return is_prefix;
 }
 
 Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource& content) const {
   if (round_.attributes.get(task.path).is_plaintext) return {};
   if (task.copy->mtime_ns < round_.record().header.taken_over_at_ns) {  // nothing is recorded about such a copy
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
-    if (is_text(bytes.view())) return {};
+    if (is_plain_text(bytes.view())) return {};
   }
   return fail(ErrorCode::invalid_data,
               fmt::format("{}: the file has lost its encryption header, so its copy is kept; bring that back with "

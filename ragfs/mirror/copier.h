@@ -52,7 +52,7 @@ class Copier {
   Result<void> store_directory(const CopyTask& task, const FileInfo& original) const;
   Result<void> store_file(const CopyTask& task, const FileInfo& original) const;
   Result<void> store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const;
-  bool keeps_old_copy(const CopyTask& task, uint64_t new_bytes) const;
+  Result<bool> is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const;
   // Errors: invalid_data if unencrypted `content` would replace the copy of an encrypted file.
   Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
   Result<void> replace_keeping_old(const CopyTask& task, const DataSource& content) const;

@@ -131,7 +131,8 @@ Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
   if (result) result = round.first_failure;
   if (lease.record().header.lost_files != before.lost_files) record_hold(lease.record());
   if (!result && result.error().code == ErrorCode::full) {
-    result.error().message += "; add space to the backup, or run `ragfs backup empty-trash`";
+    result.error().message +=
+        "; add space to the backup, run `ragfs backup empty-trash`, or set backup_trash_days to 0";
   }
   return {.result = result, .is_down = false};
 }
@@ -204,9 +205,10 @@ Result<StoredTree> Mirror::open_backup(const Context& ctx) {
   return fail(ErrorCode::not_found, "the backup has no backend_meta.json; check that its disk is mounted");
 }
 
-Result<void> Mirror::end_restore(const Context& ctx) {
+Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
   Result<void> ready = check(ctx);
-  if (!ready && ready.error().code == ErrorCode::invalid_operation) ready = repair(ctx, Authority::repairing, {});
+  const bool waits = !ready && ready.error().code == ErrorCode::invalid_operation;
+  if (waits && !needs_trash) ready = repair(ctx, Authority::repairing, {});
   is_restoring_ = false;
   (void)copier_.wake();
   return ready;

@@ -59,8 +59,9 @@ class Mirror {
   Result<StoredTree> open_backup(const Context& ctx);
   // Pauses the copying. The copies that the writes until end_restore() replace will go to the trash.
   void begin_restore() { is_restoring_ = true; }
-  // Ends a refusal or a hold if the primary has its files again. Errors: those of synchronize().
-  Result<void> end_restore(const Context& ctx);
+  // Ends a refusal or a hold if the primary has its files again, unless the user still `needs_trash`, which could then
+  // expire. Errors: those of synchronize().
+  Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Ends the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a backup
   // fails, makes no progress for 5 s, or needs more than 60 s. Later changes are still copied.

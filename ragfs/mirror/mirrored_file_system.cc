@@ -21,8 +21,9 @@ bool may_have_applied(ErrorCode code) {
 
 // A removal of a subtree can also meet a protected file or a new one, after it has removed others.
 bool may_have_applied(ErrorCode code, const Removal& removal) {
-  const bool is_obstacle = code == ErrorCode::permission_denied || code == ErrorCode::directory_not_empty;
-  return may_have_applied(code) || (is_obstacle && removal.scope == ChangeScope::subtree);
+  if (may_have_applied(code)) return true;
+  if (removal.scope != ChangeScope::subtree) return false;
+  return code == ErrorCode::permission_denied || (code == ErrorCode::directory_not_empty && !removal.moved_to);
 }
 
 class MirroredFileSystem final : public FileSystemWrapper {
@@ -125,14 +126,20 @@ class MirroredFileSystem final : public FileSystemWrapper {
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
     const Context log_ctx{.deadline = ctx.deadline, .cancelled = ctx.cancelled};  // without the locks and conditions
     std::vector<std::pair<RemovalLog*, std::string>> records;
+    const auto cancel_records = [&] {
+      for (const auto& [log, name] : records) log->cancel(log_ctx, name);
+    };
     for (const auto& mirror : mirrors_) {
       if (!mirror->records_removal_of(removal.path)) continue;
-      records.emplace_back(&mirror->removals(), mirror->removals().begin(log_ctx, removal));
+      const Result<std::string> name = mirror->removals().begin(log_ctx, removal);
+      if (!name) cancel_records();
+      RAGFS_RETURN_IF_ERROR(name);
+      records.emplace_back(&mirror->removals(), *name);
     }
 
     auto result = mutate();
     if (!result.has_value() && !may_have_applied(result.error().code, removal)) {
-      for (const auto& [log, name] : records) log->cancel(log_ctx, name);
+      cancel_records();
       return result;
     }
     const ChangeCause cause = result.has_value() ? ChangeCause::written : ChangeCause::unknown;

@@ -1,5 +1,7 @@
 #include "ragfs/mirror/pruner.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -7,7 +9,6 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/walk.h"
-#include "ragfs/mirror/copier.h"
 #include "ragfs/mirror/parallel.h"
 
 namespace ragfs {
@@ -26,12 +27,6 @@ Result<void> Pruner::add(PathView root, FileKind kind) {
   return roots_.size() < kMaxSurplusRoots ? Result<void>() : remove_explained();
 }
 
-Result<void> Pruner::read_removals() {
-  RAGFS_ASSIGN_OR_RETURN(const Removals removals, round_.removals.read(trees_.ctx));
-  for (const auto& [name, removal] : removals) explained_.add(removal);
-  return {};
-}
-
 bool Pruner::is_below_root(PathView path) const {
   for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
     const auto root = roots_.find(dir.text());
@@ -43,7 +38,7 @@ bool Pruner::is_below_root(PathView path) const {
 Result<void> Pruner::remove_explained() {
   if (roots_.empty()) return {};
   RAGFS_PAUSE_POINT("mirror.prune");
-  RAGFS_RETURN_IF_ERROR(read_removals());
+  RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, explained_));
   for (const auto& [text, kind] : roots_) {
     const PathView root = PathView::from_normal(text);
     if (is_below_root(root)) continue;
@@ -110,7 +105,7 @@ Result<void> Pruner::recheck_lost() {
   };
   const uint64_t before = listed_files();
   RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.source.fs(), /*is_present=*/false));
-  RAGFS_RETURN_IF_ERROR(read_removals());
+  RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, explained_));
   std::erase_if(lost_, [&](const Entry& entry) { return explained_.explains(entry.path); });
   RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.target.fs(), /*is_present=*/true));
   if (listed_files() != before && counts_.lost_files > before) {
@@ -181,10 +176,27 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   for (const auto& [destination, moved] : sources) tasks.push_back({destination});
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (const CopyTask& task : tasks) {
-    if (task.outcome) continue;
-    for (Entry* const entry : sources[task.path]) entry->is_removed = std::unexpected(task.outcome.error());
+    for (Entry* const entry : sources[task.path]) {
+      const Result<void> moved = check_moved(entry->path, task);
+      if (!moved) entry->is_removed = std::unexpected(moved.error());
+    }
   }
   return {};
+}
+
+Result<void> Pruner::check_moved(PathView source, const CopyTask& destination) const {
+  RAGFS_RETURN_IF_ERROR(destination.outcome);
+  // Under a new name, a file that has lost its encryption header is copied like any new plaintext.
+  const AttributeTable& attributes = round_.attributes;
+  if (*destination.outcome != CopyOutcome::file || !attributes.get(destination.path).is_plaintext) return {};
+  if (attributes.get(source).is_plaintext) return {};
+  RAGFS_ASSIGN_OR_RETURN(const bool is_intact, have_same_bytes(trees_.target.open(trees_.ctx, source),
+                                                               trees_.target.open(trees_.ctx, destination.path)));
+  if (is_intact) return {};
+  return fail(ErrorCode::invalid_data,
+              fmt::format("{}: the file has lost its encryption header, so its copy is kept under the old name {}; "
+                          "bring that back with `ragfs backup restore PATH`",
+                          destination.path.text(), source.text()));
 }
 
 Result<bool> Pruner::remove(Entry& entry) const {

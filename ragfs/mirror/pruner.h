@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/mirror/copier.h"
 #include "ragfs/mirror/round.h"
 
 namespace ragfs {
@@ -48,7 +49,6 @@ class Pruner {
     bool has_returned = false;  // the primary has the path again
   };
 
-  Result<void> read_removals();
   bool is_below_root(PathView path) const;
   // Passes the subtree to classify(), each directory after its entries.
   Result<void> classify_subtree(PathView root);
@@ -56,6 +56,7 @@ class Pruner {
   Result<void> remove_batch();
   // Sets an error in the entries whose destination could not be copied.
   Result<void> copy_destinations(std::span<Entry> entries);
+  Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<bool> remove(Entry& entry) const;
   // Keeps the lost files whose presence in `files` equals `is_present`, and all directories.
   Result<void> keep_lost_if(FileSystem& files, bool is_present);

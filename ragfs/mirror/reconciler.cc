@@ -24,10 +24,12 @@ constexpr int64_t kLossRecheckPauseMs = 250;
 
 Result<void> Reconciler::apply(const ChangeSet& changes) {
   RAGFS_RETURN_IF_ERROR(load_attributes());
+  RemovalIndex removed;  // by any process
+  RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, removed));
   for (const auto& [text, change] : changes.paths()) {
     const PathView path = PathView::from_normal(text);
     if (path.is_root()) continue;
-    const ChangeCause cause = changes.is_below_removal(path) ? ChangeCause::removed : change.cause;
+    const ChangeCause cause = removed.explains(path) ? ChangeCause::removed : change.cause;
     RAGFS_RETURN_IF_ERROR(add_task({Path(path), {change.scope, cause}}));
     const Result<Path> real = trees_.source.fs().resolve(trees_.ctx, path);
     if (real && real->view() != path) round_.enqueue(*real, change);  // it was changed through a symlink
@@ -36,7 +38,7 @@ Result<void> Reconciler::apply(const ChangeSet& changes) {
   for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, {}));
 
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  if (counts().lost_files <= kMaxSmallLossFiles) RAGFS_RETURN_IF_ERROR(pruner_.remove_lost());
+  if (counts().lost_files <= kMaxSmallLossFiles && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(pruner_.remove_lost());
   return copy_blocked();
 }
 
@@ -108,6 +110,7 @@ Result<void> Reconciler::compare(PathView root, const ComparisonOptions& options
 Result<void> Reconciler::add_difference(const ComparedPath& item) {
   if (item.state == PathState::unreadable) {
     round_.note_failure(item.path, {.scope = ChangeScope::subtree}, *item.error);
+    has_unreadable_paths_ = true;
     return {};
   }
   const bool has_two_kinds = item.target != nullptr && item.target->aliased && trees_.target.fs().traits().object_store;
@@ -178,6 +181,7 @@ bool Reconciler::is_large_loss() const {
 Result<void> Reconciler::settle_loss() {
   if (round_.record().is_held()) {
     if (round_.authority < Authority::repairing) return {};
+    if (has_unreadable_paths_ && round_.authority != Authority::forcing) return {};  // they may hide the loss
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
     return pruner_.remove_lost();  // only directories are left if the hold has ended

@@ -56,6 +56,7 @@ class Reconciler {
   ChangeSet blocked_;           // files that wait for the removal of a directory
   uint64_t primary_files_ = 0;
   uint64_t files_on_both_sides_ = 0;
+  bool has_unreadable_paths_ = false;
   bool has_uncopied_paths_ = false;  // which the backup lacks altogether
 };
 

@@ -71,7 +71,7 @@ RemovalLog::RemovalLog(FileSystem& primary, std::string_view backup_name)
     : primary_(primary),
       directory_(*Path::parse(fmt::format("{}/removals-{:016x}", kMirrorStatePath, hash64(backup_name)))) {}
 
-std::string RemovalLog::begin(const Context& ctx, Removal removal) {
+Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
   const int64_t now_ns = Clock::system().wall_ns();
   std::string name = fmt::format("{:016x}-{:016x}", now_ns, random_u64());
   {
@@ -88,19 +88,26 @@ std::string RemovalLog::begin(const Context& ctx, Removal removal) {
     removal.began_at_ns = now_ns;
     own_.emplace(name, OwnRecord{removal});
   }
-  store(ctx, name, removal);
-  return name;
+  const Result<void> stored = store(ctx, name, removal);
+  if (stored || (stored.error().code != ErrorCode::network && stored.error().code != ErrorCode::timeout)) return name;
+  const MutexLock lock(mutex_);
+  own_.erase(name);
+  return std::unexpected(stored.error());
 }
 
-void RemovalLog::store(const Context& ctx, const std::string& name, const Removal& removal) const {
+Result<void> RemovalLog::store(const Context& ctx, const std::string& name, const Removal& removal) const {
   Context unchecked = ctx;  // saves all but one request to an object store
   unchecked.expects_no_directory = true;
   unchecked.expects_parent = true;
   const Path file = file_of(name);
   const auto write = [&] { return primary_.write(unchecked, file, removal.encode(), 0, WriteFlag::create); };
-  const Result<WriteResult> written = write();
-  if (written || written.error().code != ErrorCode::not_found) return;
-  if (primary_.ensure_parent_dirs(ctx, file, kDefaultDirMode)) (void)write();
+  Result<WriteResult> written = write();
+  if (!written && written.error().code == ErrorCode::not_found) {
+    RAGFS_RETURN_IF_ERROR(primary_.ensure_parent_dirs(ctx, file, kDefaultDirMode));
+    written = write();
+  }
+  RAGFS_RETURN_IF_ERROR(written);
+  return {};
 }
 
 void RemovalLog::end(const std::string& name) {
@@ -140,6 +147,12 @@ Result<Removals> RemovalLog::read(const Context& ctx) const {
     removals.emplace(paths[i].name(), Removal::decode(contents[i]->view()).value_or(Removal()));
   }
   return removals;
+}
+
+Result<void> RemovalLog::read_into(const Context& ctx, RemovalIndex& index) const {
+  RAGFS_ASSIGN_OR_RETURN(const Removals removals, read(ctx));
+  for (const auto& [name, removal] : removals) index.add(removal);
+  return {};
 }
 
 Removals RemovalLog::own_ended() const {

@@ -50,16 +50,16 @@ class RemovalLog {
   // Borrows `primary`, which is the storage below any encryption.
   RemovalLog(FileSystem& primary, std::string_view backup_name);
 
-  // Records a removal that is about to begin. Pass the result to end() or cancel(). It never fails, because a full disk
-  // must allow removals; only this process then knows the record.
-  std::string begin(const Context& ctx, Removal removal);
+  // Records a removal that is about to begin. Pass the result to end() or cancel(). A full disk must allow
+  // removals, so only this process knows a record that the storage refuses. Errors: network, timeout.
+  Result<std::string> begin(const Context& ctx, Removal removal);
   // The mutation has returned, and its paths are queued.
   void end(const std::string& name);
   // The mutation was rejected.
   void cancel(const Context& ctx, const std::string& name);
 
-  // Returns the records of all processes. Errors: those of the storage.
-  Result<Removals> read(const Context& ctx) const;
+  // Adds the records of all processes to `index`. Errors: those of the storage.
+  Result<void> read_into(const Context& ctx, RemovalIndex& index) const;
   // Returns the records of this process whose mutations have returned. Sends no request.
   Removals own_ended() const;
   // Returns the records of all processes whose mutations have evidently ended. Errors: those of the storage.
@@ -77,7 +77,8 @@ class RemovalLog {
   };
 
   Path file_of(std::string_view name) const { return *Path::join(directory_, name); }
-  void store(const Context& ctx, const std::string& name, const Removal& removal) const;
+  Result<Removals> read(const Context& ctx) const;
+  Result<void> store(const Context& ctx, const std::string& name, const Removal& removal) const;
   // Returns false if a mutation of this process still needs the record.
   bool try_forget(const std::string& name, const Removal& applied);
 

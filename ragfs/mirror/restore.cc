@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <deque>
 #include <ranges>
 #include <unordered_map>
@@ -32,11 +33,6 @@ struct CopyStore {
 
 // One tree of copies: the backup's root, or a folder of the trash.
 struct CopyFolder {
-  bool has(PathView path) const {
-    const bool is_trash = !root.view().is_root();
-    return !is_reserved_path(path) && (is_trash || store->record.is_restorable(path));
-  }
-
   const CopyStore* store;
   Path root;
 };
@@ -61,8 +57,11 @@ class Restorer {
     run_in_parallel(ctx_, folders.size(), [&](size_t i) { roots[i] = stat_copy(folders[i], root_); });
     for (size_t i = 0; i < folders.size(); ++i) {
       if (!roots[i] && is_absence(roots[i].error().code)) continue;
-      RAGFS_RETURN_IF_ERROR(roots[i]);
-      RAGFS_RETURN_IF_ERROR(restore_from(folders[i], *roots[i]));
+      Result<void> done = roots[i] ? restore_from(folders[i], *roots[i]) : std::unexpected(roots[i].error());
+      if (done) continue;
+      const bool is_other_users_trash = done.error().sys_errno == EACCES && !folders[i].root.view().is_root();
+      if (!is_other_users_trash) return done;
+      report_({.path = Path(root_), .folder = folders[i].root, .action = std::unexpected(done.error())});
     }
     for (const auto& [dir, mode] : std::views::reverse(final_modes_)) {
       RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, dir, mode));
@@ -93,9 +92,14 @@ class Restorer {
     return folders;
   }
 
+  // Data that the mirror does not own may still be an older backup, so it is restored if the user names it.
+  bool is_unrelated(const CopyFolder& folder, PathView path) const {
+    return root_.is_root() && folder.root.view().is_root() && !folder.store->record.is_restorable(path);
+  }
+
   Result<FileInfo> stat_copy(const CopyFolder& folder, PathView path) const {
     const Result<Path> stored = Path::concat(folder.root, path);
-    if (!stored || !folder.has(path)) return fail_at(ErrorCode::not_found, path);
+    if (!stored || is_reserved_path(path)) return fail_at(ErrorCode::not_found, path);
     return folder.store->tree.plain->stat(ctx_, *stored);
   }
 
@@ -112,7 +116,9 @@ class Restorer {
 
   Result<void> add_subtree(const CopyFolder& folder) {
     WalkRules rules{.reach = WalkReach::all_listings};
-    rules.enter = [&](const WalkItem& item) { return folder.has(item.path.relative_to(folder.root)); };
+    rules.enter = [&](const WalkItem& item) {
+      return item.path.text() != "/lost+found" && !is_unrelated(folder, item.path.relative_to(folder.root));
+    };
     WalkSource listings(*folder.store->tree.plain, ctx_);
     return walk(listings, *Path::concat(folder.root, root_), rules, [&](const WalkItem& item) -> Result<bool> {
       add(folder, item.path.relative_to(folder.root), *item.info);
@@ -121,8 +127,9 @@ class Restorer {
   }
 
   void add(const CopyFolder& folder, PathView path, const FileInfo& copy) {
-    if (copy.kind == FileKind::other || !folder.has(path)) return;
+    if (copy.kind == FileKind::other || is_reserved_path(path) || path.text() == "/lost+found") return;
     has_found_copy_ = true;
+    if (is_unrelated(folder, path)) return report_({Path(path), folder.root, copy, RestoreAction::unrelated});
     const auto parent = is_directory_.find(hash64(path.parent().text()));
     if (parent == is_directory_.end() || !parent->second) return;
     const auto [decided, is_first] = is_directory_.emplace(hash64(path.text()), false);
@@ -184,13 +191,13 @@ class Restorer {
     const Path stored = *Path::concat(item.folder, item.path);
     RAGFS_ASSIGN_OR_RETURN(DataSource content, ComparedTree(*store.tree.plain, digests_, "copy").open(ctx, stored));
     RAGFS_ASSIGN_OR_RETURN(const bool is_unencrypted, store.tree.lacks_encryption(ctx, stored, content.size));
+    if (!is_unencrypted) return content;
     // The mirror encrypts every copy, but a backup that it took over may have plaintext.
     const BackupHeader& header = store.record.header;
-    const bool is_by_mirror = header.backup_id != 0 && item.copy.mtime_ns >= header.taken_over_at_ns;
-    if (is_unencrypted && is_by_mirror) {
-      return fail(ErrorCode::invalid_data, "the copy has lost its encryption header; try --as-of or another backup");
-    }
-    return content;
+    if (header == BackupHeader() || item.copy.mtime_ns < header.taken_over_at_ns) return content;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
+    if (header.taken_over_at_ns != 0 && is_plain_text(bytes.view())) return content;
+    return fail(ErrorCode::invalid_data, "the copy has lost its encryption header; try --as-of or another backup");
   }
 
   // Runs on several threads.
@@ -212,7 +219,9 @@ class Restorer {
       return RestoreAction::equal;
     }
     if (!options_.overwrite) return RestoreAction::kept;
-    if (!options_.dry_run) RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create));
+    if (options_.dry_run) return RestoreAction::overwritten;
+    if ((existing->mode & 0200) == 0) RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, target, 0600));
+    RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create));
     return RestoreAction::overwritten;
   }
 

@@ -24,6 +24,7 @@ enum class RestoreAction : uint8_t {
   restored,     // it was missing
   overwritten,  // its contents or its mode
   kept,         // it differs, and was not overwritten
+  unrelated,    // the mirror did not write it, so a restore of the whole mount leaves it out
   equal,
 };
 

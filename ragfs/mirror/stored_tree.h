@@ -7,6 +7,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs {
 
@@ -23,6 +24,11 @@ struct StoredTree {
   std::shared_ptr<FileSystem> plain;  // their plaintext
   bool is_encrypted = false;
 };
+
+// False for the remains of an encrypted file: ciphertext, zeros, or a part of the magic number.
+inline bool is_plain_text(std::string_view content) {
+  return !std::string_view("OVE1").starts_with(content) && !content.contains('\0') && is_valid_utf8(content);
+}
 
 inline bool stores_modes(const FileSystem& files) { return !files.traits().object_store; }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <string>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/fs/names.h"
@@ -58,13 +59,24 @@ Result<void> Trash::copy_directory(PathView dir) const {
   return ensure_directory(ctx_, raw_, kept, (original.mode & kCopiedModeBits) | 0700);
 }
 
+bool Trash::is_too_long(PathView path) const {
+  const Result<Path> kept = Path::concat(folder_, path);
+  return !kept || (raw_.traits().is_unlistable && raw_.traits().is_unlistable(*kept));
+}
+
 Result<Path> Trash::prepare(PathView path) const {
-  RAGFS_ASSIGN_OR_RETURN(Path kept, Path::concat(folder_, path));
-  RAGFS_RETURN_IF_ERROR(may_change_());
-  if (!raw_.traits().implicit_directories) RAGFS_RETURN_IF_ERROR(copy_directory(path.parent()));
-  for (PathView at = path; !at.is_root(); at = at.parent()) {
-    attributes_.set(*Path::concat(folder_, at), attributes_.get(at));
+  Path place(path);
+  if (is_too_long(path)) {  // it stays in its account, whose key it needs
+    const std::string_view account = path.parent().text().substr(0, path.parent().prefix_bytes(1));
+    place = *Path::parse(fmt::format("{}/long-path-{:016x}", account, hash64(path.text())));
   }
+  RAGFS_RETURN_IF_ERROR(may_change_());
+  if (!raw_.traits().implicit_directories) RAGFS_RETURN_IF_ERROR(copy_directory(place.view().parent()));
+  for (PathView dir = place.view().parent(); !dir.is_root(); dir = dir.parent()) {
+    attributes_.set(*Path::concat(folder_, dir), attributes_.get(dir));
+  }
+  Path kept = *Path::concat(folder_, place);
+  attributes_.set(kept, attributes_.get(path));
   return kept;
 }
 
@@ -103,7 +115,7 @@ Result<void> Trash::remove_directory(PathView path) const {
     RAGFS_ASSIGN_OR_RETURN(const Path file, Path::join(path, entry.name));
     RAGFS_RETURN_IF_ERROR(remove_file(file));
   }
-  if (retention_days_ > 0) {
+  if (retention_days_ > 0 && !is_too_long(path)) {
     RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(path));
     const bool needs_parents = !raw_.traits().implicit_directories;
     RAGFS_RETURN_IF_ERROR(needs_parents ? copy_directory(path) : ensure_directory(ctx_, raw_, kept, kDefaultDirMode));
@@ -119,14 +131,19 @@ Result<size_t> Trash::expire() const {
   const Path oldest_kept = trash_folder_at(Clock::system().wall_ns() - retention_days_ * kDayNs);
   RAGFS_ASSIGN_OR_RETURN(const auto days, list_subdirectories(ctx_, raw_, PathView::from_normal(kTrashPath)));
   size_t erased = 0;
+  Result<void> failure;
   for (const Path& day : days) {
     if (retention_days_ > 0 && day.view() >= oldest_kept.view().parent()) break;
     RAGFS_RETURN_IF_ERROR(may_change_());
     const Result<void> removed = raw_.remove_all(ctx_, day);
-    if (!removed && !is_absence(removed.error().code)) return std::unexpected(removed.error());
+    if (!removed && !is_absence(removed.error().code)) {
+      failure = removed;  // such as the folder of another user, which must not keep the later days
+      continue;
+    }
     attributes_.erase_subtree(day);
     ++erased;
   }
+  RAGFS_RETURN_IF_ERROR(failure);
   return erased;
 }
 

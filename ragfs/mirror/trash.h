@@ -45,6 +45,7 @@ class Trash {
   Result<size_t> expire() const;
 
  private:
+  bool is_too_long(PathView path) const;
   // Returns the path that `path` gets in the trash, and creates the directories above it.
   Result<Path> prepare(PathView path) const;
   Result<void> copy_directory(PathView dir) const;

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from mirrored import TIMEOUT_S, Directory, command, files_of
-from support import run, wait_until
+from support import FULL, run, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -90,6 +90,8 @@ def test_old_host_cannot_change_a_promoted_backup(pair, start):
 @pytest.mark.parametrize(("lost", "survivors", "remedy"), [(100, 0, "restore"), (200, 1, "force")])
 def test_large_loss_waits_for_an_operator(pair, start, lost, survivors, remedy):
     primary, backup = pair
+    if backup.plugin == "s3fs" and not FULL:
+        lost //= 5
     lost, kept, new = numbered("d", lost), numbered("kept", survivors), numbered("d/new", 10)
     for name, data in (lost | kept).items():
         primary.put(name, data)
@@ -108,9 +110,9 @@ def test_large_loss_waits_for_an_operator(pair, start, lost, survivors, remedy):
         command(pair, *FORCE)
         assert files_of(backup) == kept | new and set(lost.values()) <= set(trash_of(backup))
     else:
-        assert "dry run: 100 files restored" in command(pair, *RESTORE, "/", "--dry-run")
-        assert "has lost 99 of" in command(pair, *RESTORE, "/local/acme/d/0")
-        assert "99 files restored" in command(pair, *RESTORE, "/")
+        assert f"dry run: {len(lost)} files restored" in command(pair, *RESTORE, "/", "--dry-run")
+        assert f"has lost {len(lost) - 1} of" in command(pair, *RESTORE, "/local/acme/d/0")
+        assert f"{len(lost) - 1} files restored" in command(pair, *RESTORE, "/")
         assert files_of(primary) == lost | new
     process.wait_until_healthy()
 
@@ -147,7 +149,7 @@ def test_older_dump_is_refused(pair, start, tmp_path):
     assert "older than the backup" in command(pair, *REPAIR, code=1)
     assert "50 files restored, 0 overwritten, 1 kept" in command(pair, *RESTORE, "/", "--as-of", "now")
     assert files_of(pair[1]) == newer
-    assert json.loads(command(pair, "--json", *RESTORE, "/", "--overwrite"))["mirroring"]
+    assert json.loads(command(pair, "--json", *RESTORE, "/", "--overwrite").splitlines()[-1])["mirroring"]
     process.wait_until_healthy()
     assert files_of(pair[1]) == newer | numbered("later", 60)
 
@@ -175,6 +177,9 @@ def test_damaged_ciphertext_replaces_no_copy(pair, start):
 
     assert f"{len(files)} overwritten" in command(pair, *RESTORE, "/local/acme/d", "--overwrite")
     command(pair, *VERIFY)
+    primary.put("acme/d/1", b"")
+    assert "under the old name" in command(pair, "mv", "/local/acme/d/1", "/local/acme/moved")
+    assert files_of(backup)["acme/d/1"] == b"d 1"
     command(pair, "rm", "/local/acme/d/0")
     assert {data.startswith(b"OVE1") for data in trash_of(backup)} == {backup.encrypted}
     command(pair, *RESTORE, "/local/acme/d/0")
@@ -264,3 +269,22 @@ def test_verify_passes_only_if_a_restore_gives_the_tree_back(pair):
         assert files_of(primary)["acme/private/key"] == b"good"
     assert "has a copy" in command(pair, *RESTORE, "/local/acme/never", code=None)
     assert "--as-of needs" in command(pair, *RESTORE, "/", "--as-of", "2026-13-01", code=None)
+
+
+@on_pairs("local-local")
+def test_restore_reports_the_data_that_the_mirror_did_not_write(pair):
+    primary, backup = pair
+    backup.put("acme/f", b"by upstream")
+    command(pair, *REPAIR)
+    assert "unrelated    /local/acme" in command(pair, *RESTORE, "/") and not files_of(primary)
+    command(pair, *RESTORE, "/local/acme")
+    assert files_of(primary) == {"acme/f": b"by upstream"}
+
+
+@on_pairs("local-s3")
+def test_longest_key_fits_into_the_trash(pair, start):
+    name = "/".join(["acme", *["x" * 240] * 4, "f"])
+    process = copied(start(*pair), {name: b"1"})
+    process("rm", "/local/acme", True)
+    process.wait_until_copied()
+    assert not files_of(pair[1]) and trash_of(pair[1]) == [b"1"]

@@ -184,7 +184,7 @@ def test_changes_through_ragfs_raise_no_alarm(pair, start):
     writer = Writer(rng)
     with Host() as first, Host() as second, Host() as third:
         hosts = {host: start(*pair, host=host, **PERIODIC) for host in (first, second, third)}
-        faults = list(itertools.product([False, True], repeat=2)) * (10 if FULL else 1)
+        faults = list(itertools.product([False, True], repeat=2)) * 10 if FULL else [(False, True), (True, True)]
         for has_outage, is_killed in rng.sample(faults, len(faults)):
             for folder, process in zip("abc", hosts.values(), strict=True):
                 writer.write(process, folder, 12)

@@ -76,6 +76,24 @@ TEST_F(MirrorLoss, OnlyAnOverwriteThroughRagfsIsFinal) {
   EXPECT_EQ(trash(), (Contents{"2", "3", "4", "5", "6"}));
 }
 
+TEST_F(MirrorLoss, AppendToADamagedFileKeepsItsCopy) {
+  ASSERT_TRUE(store(*command(), "/log", "1"));
+  ASSERT_TRUE(command()->fs().write(ctx, P("/log"), "2", 0, WriteFlag::append));
+  plant(root, {{"log", "xx"}});
+  ASSERT_TRUE(command()->fs().write(ctx, P("/log"), "3", 0, WriteFlag::append));
+  EXPECT_EQ(trash(), Contents{"12"});
+}
+
+TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal) {
+  ASSERT_TRUE(store(*command(), "/d/f", "removed"));
+  const auto remover = command();
+  mirror_of(*remover).begin_restore();  // pauses its copying
+  ASSERT_TRUE(remover->fs().remove_all(ctx, P("/d")));
+  ASSERT_TRUE(store(*command(), "/d/f", "new"));
+  EXPECT_EQ(trash(), Contents{"removed"});
+  EXPECT_TRUE(mirror_of(*remover).end_restore(ctx));
+}
+
 TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold) {
   ASSERT_TRUE(holds_after_losing(11, 1));
   for (const int age_days : {6, 8}) plant_trash(age_days);

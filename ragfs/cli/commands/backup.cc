@@ -24,7 +24,7 @@ constexpr std::string_view kBackupVerify = "backup verify";
 constexpr std::string_view kBackupRestore = "backup restore";
 constexpr std::string_view kEmptyTrash = "backup empty-trash";
 constexpr std::array<std::string_view, 4> kBackupProblemNames = {"missing", "different", "surplus", "mode"};
-constexpr std::array<std::string_view, 3> kRestoreActionNames = {"restored", "overwritten", "kept"};
+constexpr std::array<std::string_view, 4> kRestoreActionNames = {"restored", "overwritten", "kept", "unrelated"};
 constexpr size_t kMaxSkippedInJson = 10'000;
 
 using Mirrors = std::vector<std::shared_ptr<Mirror>>;
@@ -203,7 +203,7 @@ class RestoreReport {
     if (!has_no_backup) has_found_backup_ = true;
     if (!done && !has_no_backup) report_failure(path_in_tree(mount.path, root), done.error());
     for (const auto& mirror : paused) {
-      const Result<void> resumed = mirror->end_restore(context_);
+      const Result<void> resumed = mirror->end_restore(context_, needs_trash_ || code_ != ExitCode::ok);
       if (resumed) continue;
       is_mirroring_ = false;
       console_.warn(kBackupRestore, fmt::format("{}: {}", subject_of(mirror->status()), resumed.error().message));
@@ -214,14 +214,22 @@ class RestoreReport {
     if (!has_found_backup_) {
       report_failure(std::string(path.text()), {ErrorCode::not_found, "its mount has no backup, and no trash with it"});
     }
-    const auto [restored, overwritten, kept] = files_;
+    const auto [restored, overwritten, kept, unrelated] = files_;
     if (console_.json()) {
-      paths_.finish(
-          {{"restored", restored}, {"overwritten", overwritten}, {"kept", kept}, {"mirroring", is_mirroring_}});
+      paths_.finish({{"restored", restored},
+                     {"overwritten", overwritten},
+                     {"kept", kept},
+                     {"unrelated", unrelated},
+                     {"mirroring", is_mirroring_}});
       return code_;
     }
     console_.line(fmt::format("{}{} restored, {} overwritten, {} kept", options_.dry_run ? "dry run: " : "",
                               format_quantity(restored, "file", "files"), overwritten, kept));
+    if (unrelated > 0) {
+      console_.warn(kBackupRestore,
+                    "the unrelated paths were not restored, because this mirror did not write them; "
+                    "to restore one, name it or its top directory");
+    }
     if (kept > 0 && !options_.overwrite) {
       console_.warn(kBackupRestore, "the kept files differ from their copies; --overwrite replaces them");
     }
@@ -245,7 +253,9 @@ class RestoreReport {
     const std::string path = path_in_tree(mount.path, item.path);
     if (!item.action) return report_failure(path, item.action.error());
     const auto action = static_cast<size_t>(*item.action);
-    if (!item.copy.is_dir()) ++files_.at(action);
+    const bool is_left_out = item.action == RestoreAction::kept || item.action == RestoreAction::unrelated;
+    if (!item.copy.is_dir() || is_left_out) ++files_.at(action);
+    if (is_left_out && !item.folder.view().is_root() && options_.as_of) needs_trash_ = true;
     const std::string source = item.folder.view().is_root() ? "backup" : item.folder.text().substr(1);
     if (!console_.json()) {
       return console_.line(fmt::format("{:11}  {} ({})", kRestoreActionNames.at(action), console_.name(path), source));
@@ -266,8 +276,9 @@ class RestoreReport {
   const RestoreOptions& options_;
   JsonListPrinter paths_;
   Progress progress_;
-  std::array<uint64_t, 3> files_ = {};  // by RestoreAction
+  std::array<uint64_t, 4> files_ = {};  // by RestoreAction
   bool has_found_backup_ = false;
+  bool needs_trash_ = false;
   bool is_mirroring_ = true;
   ExitCode code_ = ExitCode::ok;  // of the first error
 };
@@ -280,8 +291,10 @@ Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, bool force
   return expire_trash(context, *backup.raw, /*retention_days=*/0);
 }
 
-Result<size_t> empty_trash_of(const Context& context, const Instance& instance, const MountStatus& mount) {
+Result<size_t> empty_trash_of(const Context& context, const Instance& instance, const MountStatus& mount, bool force) {
   RAGFS_ASSIGN_OR_RETURN(const StoredTree primary, instance.stored_tree(mount));
+  RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *primary.raw));
+  if (record.is_held() && !force) return fail(ErrorCode::invalid_operation, describe_hold(record.header.lost_files));
   return expire_trash(context, *primary.raw, /*retention_days=*/0);
 }
 
@@ -338,7 +351,7 @@ ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& optio
       add(subject_of(mirror->status()), empty_trash_of(context, *mirror, options.force));
     if (!options.name && code == ExitCode::ok) {
       for (const MountStatus& mount : mounts_with_files(instance))
-        add(mount.path, empty_trash_of(context, instance, mount));
+        add(mount.path, empty_trash_of(context, instance, mount, options.force));
     }
     console.line(console.json() ? Json{{"erased_days", days}}.dump()
                                 : "erased the trash of " + format_quantity(days, "day", "days"));
