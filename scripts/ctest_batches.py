@@ -120,8 +120,8 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     batches = make_batches(tests, folder)
     launcher = mount_isolation(tests)
     (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
-    # One more job than cores, because many tests wait for a server.
-    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
+    # More jobs than cores, because many tests wait for a server.
+    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 2)
     subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
                     "--output-junit", "junit.xml"], cwd=folder, stdin=subprocess.DEVNULL, check=False)
     processes = outcomes(folder / "junit.xml")

@@ -50,7 +50,8 @@ install_venv() {
   up_to_date "$marker" "$digest" && return
   echo "Installing the Python packages in tests/requirements.txt into build/venv"
   "$PYTHON" -I -m venv --clear build/venv || die "cannot create build/venv. Install the package python3-venv."
-  build/venv/bin/python3 -I -m pip install --quiet --disable-pip-version-check --requirement tests/requirements.txt
+  build/venv/bin/python3 -I -m pip install --quiet --disable-pip-version-check --no-compile \
+    --requirement tests/requirements.txt
   echo "$digest" >"$marker"
 }
 

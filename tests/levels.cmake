@@ -26,7 +26,7 @@ set(integration_variants
 # Too slow for the first two levels.
 set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
          "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
-         "^s3[.]Settings/S3Coherence.*/near_tier" "^contract[.]RedisClusterTls/Provider(Capabilities|Load)"
+         "^s3[.]Settings/S3Coherence.*/(near_tier|embedded$)" "^contract[.]RedisClusterTls/Provider(Capabilities|Load)"
          "^redis[.]Near/RedisCoherence[.]SlotsMove.*/WithoutNearTier"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
          "^contract[.](Mooncake|Yuanrong)/ProviderLoad" "^contract[.]Yuanrong/ProviderCapabilities"
@@ -44,6 +44,9 @@ set(full_variants
   "^fuse[.]programs[.](git[.]sqlite|tar[.]s3|rsync[.]s3|vim[.]sqlite)"
   "^mirror[.]convergence[.](backups_are_added|normal_exit|outage|restart|several_writing)[a-z_]*[.]encrypted"
   "^mirror[.]convergence[.](kill|loss_of_the_writing_host)[.](local|s3)-"
+  "^mirror[.]convergence[.]((backups_are_added|outage)[a-z_]*[.]s3|(normal_exit|several_writing)[a-z_]*[.]local)-"
+  "^mirror[.]convergence[.](kill[.]encrypted_s3|loss_of_the_writing_host[.]encrypted_local)"
+  "^mirror[.]openviking_backups[.]takeover.*local-s3" "^deployment[.]s3_buckets[.]leading_slash.*seaweedfs"
   "^multi_writer[.].*[.]hosts_that_share_an_engine[.]yuanrong"
   "^multi_writer[.]races[.]minio[.](one_host|redis_without_conditions)$"
   "^python[.]stalls[.]silent_server[.]mariadb"
@@ -63,7 +66,7 @@ set(seeded "^backends[.]PathResolver[.]Agrees" "^fs[.]Line(Filter[.]NeverRules|S
            "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)")
 
 # These start first, each in its own process. Otherwise they would run long after all others.
-set(slow "RandomizedCoherence" "^mooncake_fence[.]")
+set(slow "RandomizedCoherence" "S3Faults[.]LostResponseMakes" "^mooncake_fence[.]")
 
 # Must run alone, because it checks a latency bound.
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
@@ -187,9 +190,11 @@ get_property(cases GLOBAL PROPERTY pytest_cases)
 ragfs_label(cases integration_variants integration)
 ragfs_label(cases full_variants full)
 foreach(name ${cases})
-  ragfs_add_pytest(${name} "${node_id_${name}}" "${labels_${name}}" ${BUILD_DIR})
-  if(NOT SANITIZE AND "smoke" IN_LIST labels_${name})
-    list(REMOVE_ITEM labels_${name} integration full seeded)
+  set(labels ${labels_${name}})
+  if(NOT SANITIZE AND "smoke" IN_LIST labels AND NOT "full" IN_LIST labels)
+    list(REMOVE_ITEM labels_${name} integration seeded)
     ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};release" build/release)
+    list(TRANSFORM labels REPLACE "^integration$" full)  # CI runs the debug build of these cases under ASan
   endif()
+  ragfs_add_pytest(${name} "${node_id_${name}}" "${labels}" ${BUILD_DIR})
 endforeach()
