@@ -124,7 +124,9 @@ class TreeComparison final : private WalkSource {
     }
     std::ranges::sort(*entries, {}, &FileInfo::name);
     std::vector<std::string_view> names;
-    for (const FileInfo& info : source_entries) names.push_back(info.name);
+    for (const FileInfo& info : source_entries) {
+      if (info.kind != FileKind::other) names.push_back(info.name);
+    }
     std::ranges::sort(names);
     for (const FileInfo& info : *entries) {
       if (is_internal_name(info.name) || std::ranges::binary_search(names, std::string_view(info.name))) continue;

@@ -27,6 +27,7 @@ struct BackupStatus {
   uint64_t removed_files = 0;
   uint64_t errors = 0;
   std::string error = {};   // why changes are not being copied; empty once the failed work has succeeded
+  bool is_refused = false;  // `error` says why the backup does not accept this primary
   uint64_t held_files = 0;  // lost by the primary; their copies wait for an operator
 };
 

@@ -34,10 +34,10 @@ Result<BackupStore::Opened> BackupStore::open(const Context& ctx) {
   const bool is_encrypted = options_.keys != nullptr;
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> guard, read_if_present(ctx, *raw, *Path::parse(kStorageGuardName)));
   if (guard && is_sealed(guard->view()) != is_encrypted) {
-    return fail(
-        ErrorCode::invalid_data,
-        fmt::format("backend storage shape mismatch: the backup is {}encrypted; change its setting, or empty it",
-                    is_encrypted ? "not " : ""));
+    return fail(ErrorCode::invalid_data,
+                fmt::format("backend storage shape mismatch: the backup is {}",
+                            is_encrypted ? "not encrypted; set `encrypted: false` for it, or choose new storage"
+                                         : "encrypted; configure its root key, and do not set `encrypted: false`"));
   }
   if (!guard || !is_encrypted) return Opened{{raw, raw}, guard.has_value()};
   Result<std::shared_ptr<FileSystem>> plain = with_encryption(raw, raw, options_.keys, options_.mount);

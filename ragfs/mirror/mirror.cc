@@ -83,6 +83,7 @@ BackupStatus Mirror::status() const {
           .removed_files = counters_.removed,
           .errors = state_.errors,
           .error = state_.copying.error.empty() ? state_.comparing.error : state_.copying.error,
+          .is_refused = state_.copying.is_refused || state_.comparing.is_refused,
           .held_files = state_.held_files};
 }
 
@@ -274,10 +275,9 @@ Deadline Mirror::compare_all(const Context& ctx) {
       run_round(ctx, Authority::comparing, [&](Round& round) { return compare_trees(round, {}); });
   const Deadline retry = ctx.should_stop() ? Deadline::never() : record_result(&State::comparing, result, is_down);
   const Deadline next = Deadline::in_ms(compare_ms_);
-  const bool is_refused = is_down && result.error().code == ErrorCode::invalid_operation;
   const MutexLock lock(mutex_);
   polls_until_.reset();
-  if (is_refused || (result && state_.held_files > 0)) polls_until_ = next;
+  if (state_.comparing.is_refused || (result && state_.held_files > 0)) polls_until_ = next;
   if (result) state_.compared_at_secs = start_secs;
   state_.comparing.paths = result ? 0 : 1;
   state_.comparing.oldest_ns = result ? INT64_MAX : std::min(state_.comparing.oldest_ns, start_ns);
@@ -292,6 +292,7 @@ Deadline Mirror::record_result(TaskState State::* task, const Result<void>& resu
     const MutexLock lock(mutex_);
     TaskState& work = state_.*task;
     was_failing = !std::exchange(work.error, result ? "" : result.error().text()).empty();
+    work.is_refused = is_down && result.error().code == ErrorCode::invalid_operation;
     is_held = state_.held_files > 0;
     if (result) {
       work.while_down.reset();

@@ -76,6 +76,7 @@ class Mirror {
     int64_t oldest_ns = INT64_MAX;
     bool is_running = false;
     std::string error;
+    bool is_refused = false;
     // Asking a backup that is down is cheap. Repeating other failures may mean comparing a tree.
     Backoff while_down{250, 4'000};
     Backoff while_failing{250, 60'000};

@@ -59,7 +59,12 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
   PromotingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<FileSystem> raw)
       : ForwardingFileSystem(std::move(inner)), raw_(std::move(raw)) {}
 
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
+    if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
+    return ForwardingFileSystem::remove(ctx, path);
+  }
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+    if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
     RAGFS_RETURN_IF_ERROR(promote_once(ctx));
     if (!path.is_root()) return inner_->remove_all(ctx, path);
     RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, inner_->read_internal_dir(ctx, path));

@@ -15,7 +15,7 @@ namespace ragfs {
 Result<void> promote(const Context& ctx, FileSystem& raw);
 
 // Returns `files` with a layer that calls promote() before the first mutation. `raw` is the storage of `files`.
-// The layer also keeps the trash and the mirror's state when the root is emptied.
+// The layer also keeps clients from removing the trash and the mirror's files, even by emptying the root.
 std::shared_ptr<FileSystem> with_promotion(std::shared_ptr<FileSystem> files, std::shared_ptr<FileSystem> raw);
 
 }  // namespace ragfs

@@ -15,7 +15,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxSurplusRoots = 16'384;
-constexpr size_t kMaxLostEntries = 65'536;
+constexpr size_t kMaxLostEntries = 8'192;
 constexpr Change kRemoved{ChangeScope::subtree, ChangeCause::removed};
 
 }  // namespace
@@ -84,17 +84,24 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   // No call can remove an object whose key is not a path.
   if (trees_.target.fs().traits().object_store && path.name().starts_with(s3::kUnreadablePrefix)) return {};
   if (!is_directory) ++counts_.surplus_files;
-  // No operator can reach a backup in the memory of a process, so it must not wait for one.
-  const bool accepts_loss = round_.authority == Authority::forcing || !trees_.backup.options().is_persistent;
-  if (accepts_loss || explained_.explains(path)) {
-    batch_.push_back({Path(path), is_directory});
-    return batch_.size() < kMirrorBatchPaths ? Result<void>() : remove_batch();
+  if (!accepts_loss() && !explained_.explains(path)) {
+    add_lost({Path(path), is_directory});
+    return {};
   }
-  if (!is_directory) ++counts_.lost_files;
+  batch_.push_back({Path(path), is_directory});
+  return batch_.size() < kMirrorBatchPaths ? Result<void>() : remove_batch();
+}
+
+// No operator can reach a backup in the memory of a process, so it must not wait for one.
+bool Pruner::accepts_loss() const {
+  return round_.authority == Authority::forcing || !trees_.backup.options().is_persistent;
+}
+
+void Pruner::add_lost(Entry entry) {
+  if (!entry.is_directory) ++counts_.lost_files;
   // Directories get only half of the room, so that a loss within the limits is always listed completely.
-  const size_t room = is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
-  if (lost_.size() < room) lost_.push_back({Path(path), is_directory});
-  return {};
+  const size_t room = entry.is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
+  if (lost_.size() < room) lost_.push_back(std::move(entry));
 }
 
 // The order matters. A record is stored before its file is removed, and retired after the copy is. A file that is
@@ -104,10 +111,10 @@ Result<void> Pruner::recheck_lost() {
     return static_cast<uint64_t>(std::ranges::count(lost_, false, &Entry::is_directory));
   };
   const uint64_t before = listed_files();
-  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.source.fs(), /*is_present=*/false));
+  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.source, /*is_present=*/false));
   RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, explained_));
-  std::erase_if(lost_, [&](const Entry& entry) { return explained_.explains(entry.path); });
-  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.target.fs(), /*is_present=*/true));
+  std::erase_if(lost_, [&](const Entry& entry) { return !entry.is_left_by_rename && explained_.explains(entry.path); });
+  RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.target, /*is_present=*/true));
   if (listed_files() != before && counts_.lost_files > before) {
     return fail(ErrorCode::would_block, "too many files have changed during the comparison; trying again");
   }
@@ -115,14 +122,13 @@ Result<void> Pruner::recheck_lost() {
   return {};
 }
 
-Result<void> Pruner::keep_lost_if(FileSystem& files, bool is_present) {
-  std::vector<PathView> paths;
-  for (const Entry& entry : lost_) paths.push_back(entry.path);
-  const std::vector<Result<FileInfo>> found = files.stat_many(trees_.ctx, paths);
+Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
+  std::vector<Result<std::optional<FileInfo>>> found(lost_.size());
+  run_in_parallel(trees_.ctx, lost_.size(), [&](size_t i) { found[i] = trees_.find(tree, lost_[i].path); });
   std::vector<Entry> kept;
   for (size_t i = 0; i < lost_.size(); ++i) {
-    if (!found[i] && !is_absence(found[i].error().code)) return std::unexpected(found[i].error());
-    const bool is_file = found[i] && !found[i]->is_dir();
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> info, found[i]);
+    const bool is_file = info && info->kind == FileKind::file;
     if (lost_[i].is_directory || is_file == is_present) kept.push_back(lost_[i]);
   }
   lost_ = std::move(kept);
@@ -133,17 +139,42 @@ Result<void> Pruner::remove_lost() {
   if (lost_.empty()) return {};
   RAGFS_RETURN_IF_ERROR(round_.lease.check());  // files are also absent from a disk that has just been unmounted
   if (round_.record().is_held()) return {};     // by another process, since this round began
-  for (Entry& entry : std::exchange(lost_, {})) {
-    batch_.push_back(std::move(entry));
-    if (batch_.size() >= kMirrorBatchPaths) RAGFS_RETURN_IF_ERROR(remove_batch());
-  }
-  return remove_batch();
+  std::vector<Entry> entries = std::exchange(lost_, {});
+  return remove_entries(entries);
 }
 
 Result<void> Pruner::remove_batch() {
   std::vector<Entry> entries = std::exchange(batch_, {});
-  if (entries.empty()) return {};
   RAGFS_RETURN_IF_ERROR(copy_destinations(entries));
+  if (!accepts_loss()) RAGFS_RETURN_IF_ERROR(extract_lost(entries));
+  return remove_entries(entries);
+}
+
+// Such a file was lost before the rename, unless it is being renamed or removed again right now.
+Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
+  if (std::ranges::none_of(entries, &Entry::is_left_by_rename)) return {};
+  RemovalIndex current;
+  RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, current));
+  for (const Entry& entry : entries) {
+    if (!entry.is_left_by_rename) continue;
+    const FileTrace trace = current.trace(entry.path);
+    bool is_changing = trace != explained_.trace(entry.path);
+    for (const Path& destination : trace.destinations) {
+      RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(destination));
+      if (original && !original->is_dir()) is_changing = true;
+    }
+    if (is_changing) {
+      round_.repeat(entry.path, kRemoved);
+    } else {
+      add_lost(entry);
+    }
+  }
+  std::erase_if(entries, [](const Entry& entry) { return entry.is_left_by_rename; });
+  return {};
+}
+
+Result<void> Pruner::remove_entries(std::span<Entry> entries) {
+  if (entries.empty()) return {};
   RAGFS_RETURN_IF_ERROR(round_.begin_batch());
   run_in_parallel(trees_.ctx, entries.size(), [&](size_t i) {
     Entry& entry = entries[i];
@@ -168,8 +199,14 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   std::map<Path, std::vector<Entry*>> sources;  // by destination
   for (Entry& entry : entries) {
     if (entry.is_directory) continue;
-    for (const Path& destination : explained_.destinations_of(entry.path)) {
-      if (!trees_.primary.is_excluded(destination)) sources[destination].push_back(&entry);
+    const FileTrace trace = explained_.trace(entry.path);
+    entry.is_left_by_rename = trace.needs_arrival;
+    for (const Path& destination : trace.destinations) {
+      if (trees_.primary.is_excluded(destination)) {
+        entry.is_left_by_rename = false;
+      } else {
+        sources[destination].push_back(&entry);
+      }
     }
   }
   std::vector<CopyTask> tasks;
@@ -177,6 +214,7 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (const CopyTask& task : tasks) {
     for (Entry* const entry : sources[task.path]) {
+      if (task.outcome != CopyOutcome::absent) entry->is_left_by_rename = false;
       const Result<void> moved = check_moved(entry->path, task);
       if (!moved) entry->is_removed = std::unexpected(moved.error());
     }

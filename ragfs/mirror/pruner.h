@@ -46,20 +46,26 @@ class Pruner {
     Path path;
     bool is_directory = false;
     Result<bool> is_removed = false;
-    bool has_returned = false;  // the primary has the path again
+    bool is_left_by_rename = false;  // its directory was renamed, but it has not arrived at the destination
+    bool has_returned = false;       // the primary has the path again
   };
 
   bool is_below_root(PathView path) const;
   // Passes the subtree to classify(), each directory after its entries.
   Result<void> classify_subtree(PathView root);
   Result<void> classify(PathView path, bool is_directory);
+  bool accepts_loss() const;
+  void add_lost(Entry entry);
   Result<void> remove_batch();
-  // Sets an error in the entries whose destination could not be copied.
+  // Takes the files that a rename has left behind out of `entries`.
+  Result<void> extract_lost(std::vector<Entry>& entries);
+  Result<void> remove_entries(std::span<Entry> entries);
+  // Sets an error in the entries whose destination could not be copied, and `is_left_by_rename`.
   Result<void> copy_destinations(std::span<Entry> entries);
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<bool> remove(Entry& entry) const;
-  // Keeps the lost files whose presence in `files` equals `is_present`, and all directories.
-  Result<void> keep_lost_if(FileSystem& files, bool is_present);
+  // Keeps the lost files whose presence in `tree` equals `is_present`, and all directories.
+  Result<void> keep_lost_if(const ComparedTree& tree, bool is_present);
 
   Round& round_;
   const TreePair& trees_;

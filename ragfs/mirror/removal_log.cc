@@ -19,6 +19,7 @@ namespace {
 constexpr std::string_view kRemovalFormat = "ragfs-removal 1";
 constexpr size_t kMaxOwnRemovals = ChangeSet::kMaxPaths;
 constexpr size_t kMaxDestinations = 64;
+constexpr int64_t kRemovalSkewNs = 60'000 * kNsPerMs;    // between the clocks of two hosts
 constexpr int64_t kMaxRemovalNs = 3'600'000 * kNsPerMs;  // after this time, a removal is assumed to have ended
 
 }  // namespace
@@ -54,17 +55,21 @@ std::vector<const Removal*> RemovalIndex::covering(PathView path) const {
 }
 
 // The order of the renames is ignored, because the clocks of the hosts differ. A surplus result only costs a stat().
-std::vector<Path> RemovalIndex::destinations_of(PathView file) const {
+FileTrace RemovalIndex::trace(PathView file) const {
+  FileTrace trace;
   std::vector<Path> names = {Path(file)};
   for (size_t i = 0; i < names.size(); ++i) {
     for (const Removal* removal : covering(names[i])) {
-      if (!removal->moved_to || names.size() > kMaxDestinations) continue;
+      trace.latest_ns = std::max(trace.latest_ns, removal->began_at_ns);
+      const bool is_followed = removal->moved_to && names.size() <= kMaxDestinations;
+      if (!is_followed || removal->path == names[i]) trace.needs_arrival = false;
+      if (!is_followed) continue;
       const Result<Path> moved = Path::concat(*removal->moved_to, names[i].view().relative_to(removal->path));
       if (moved && std::ranges::count(names, *moved) == 0) names.push_back(*moved);
     }
   }
-  names.erase(names.begin());
-  return names;
+  trace.destinations.assign(names.begin() + 1, names.end());
+  return trace;
 }
 
 RemovalLog::RemovalLog(FileSystem& primary, std::string_view backup_name)
@@ -181,11 +186,21 @@ Result<Removals> RemovalLog::read_ended(const Context& ctx) const {
 }
 
 void RemovalLog::retire(const Context& ctx, const Removals& applied, ChangeSet unfinished) {
+  if (applied.empty()) return;
+  const Result<Removals> all = read(ctx);
+  if (!all) return;
+  // Until a rename is applied, the later records at its destination are needed to trace its files.
+  const auto protect_destination = [&](const Removal& removal) {
+    if (removal.moved_to) unfinished.add(*removal.moved_to, {.scope = ChangeScope::subtree});
+  };
   std::vector<Path> files;
+  auto earlier = all->begin();
   for (const auto& [name, removal] : applied) {
+    for (; earlier != all->end() && earlier->second.began_at_ns - kRemovalSkewNs <= removal.began_at_ns; ++earlier) {
+      if (!applied.contains(earlier->first)) protect_destination(earlier->second);
+    }
     if (unfinished.overlaps(removal.path)) {
-      // Later renames of the destination lead to the present names of its files.
-      if (removal.moved_to) unfinished.add(*removal.moved_to, {.scope = ChangeScope::subtree});
+      protect_destination(removal);
     } else if (try_forget(name, removal)) {
       files.push_back(file_of(name));
     }

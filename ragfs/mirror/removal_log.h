@@ -31,13 +31,20 @@ struct Removal {
 
 using Removals = std::map<std::string, Removal>;  // by file name, which sorts them by time
 
+struct FileTrace {
+  std::vector<Path> destinations = {};  // the names that it may have now
+  bool needs_arrival = true;            // only its directories were renamed, so it is lost unless a destination exists
+  int64_t latest_ns = 0;                // the start of the last of these mutations
+  friend bool operator==(const FileTrace&, const FileTrace&) = default;
+};
+
 // Finds the removals of a path. A value type.
 class RemovalIndex {
  public:
   void add(const Removal& removal) { by_path_.emplace(removal.path.text(), removal); }
   bool explains(PathView path) const { return !covering(path).empty(); }
-  // Returns the paths that the file may have been renamed to, also in several steps.
-  std::vector<Path> destinations_of(PathView file) const;
+  // Follows a file through the renames of itself and of its directories.
+  FileTrace trace(PathView file) const;
 
  private:
   std::vector<const Removal*> covering(PathView path) const;
@@ -64,7 +71,8 @@ class RemovalLog {
   Removals own_ended() const;
   // Returns the records of all processes whose mutations have evidently ended. Errors: those of the storage.
   Result<Removals> read_ended(const Context& ctx) const;
-  // Deletes the records of `applied` that no `unfinished` path needs. After an error, a later comparison does that.
+  // Deletes the records of `applied` that neither an `unfinished` path nor an outstanding rename needs. After an error,
+  // a later comparison does that.
   void retire(const Context& ctx, const Removals& applied, ChangeSet unfinished);
 
   // The parent retires the records from before fork().

@@ -55,6 +55,12 @@ class Restorer {
     RAGFS_ASSIGN_OR_RETURN(const std::vector<CopyFolder> folders, list_folders());
     std::vector<Result<FileInfo>> roots(folders.size());
     run_in_parallel(ctx_, folders.size(), [&](size_t i) { roots[i] = stat_copy(folders[i], root_); });
+    // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones. If the
+    // trash has the present contents, they are the result of this very command.
+    wants_older_ = options_.overwrite && !options_.as_of;
+    for (size_t i = 0; i < folders.size() && wants_older_; ++i) {
+      if (roots[i] && is_restored_from_trash(folders[i], *roots[i])) wants_older_ = false;
+    }
     for (size_t i = 0; i < folders.size(); ++i) {
       if (!roots[i] && is_absence(roots[i].error().code)) continue;
       Result<void> done = roots[i] ? restore_from(folders[i], *roots[i]) : std::unexpected(roots[i].error());
@@ -151,9 +157,8 @@ class Restorer {
     std::vector<RestoredPath> items = std::exchange(batch_, {});
     run_in_parallel(ctx_, items.size(), [&](size_t i) { items[i].action = restore_file(*folder.store, items[i]); });
     for (const RestoredPath& item : items) {
-      // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones.
-      const bool wants_older = options_.overwrite && !options_.as_of && item.path.view() == root_;
-      if (wants_older && item.action == RestoreAction::equal) is_directory_.erase(hash64(item.path.text()));
+      const bool tries_older = wants_older_ && item.path.view() == root_ && item.action == RestoreAction::equal;
+      if (tries_older) is_directory_.erase(hash64(item.path.text()));
       report_(item);
     }
   }
@@ -186,6 +191,24 @@ class Restorer {
     return action;
   }
 
+  // In the trash, a path does not start with the account whose key it needs.
+  Context context_for(PathView path) const {
+    Context as_owner = ctx_;
+    as_owner.account = path.text().substr(1, path.prefix_bytes(1) - 1);
+    return as_owner;
+  }
+
+  bool has_content(PathView path, const Result<DataSource>& content) {
+    const ComparedTree primary(*trees_.primary.plain, digests_, "primary");
+    return have_same_bytes(primary.open(ctx_, path), content).value_or(false);
+  }
+
+  bool is_restored_from_trash(const CopyFolder& folder, const FileInfo& copy) {
+    if (copy.is_dir() || folder.root.view().is_root()) return false;
+    const Context as_owner = context_for(root_);
+    return has_content(root_, open_copy(as_owner, *folder.store, {Path(root_), folder.root, copy}));
+  }
+
   // The result borrows `ctx`.
   Result<DataSource> open_copy(const Context& ctx, const CopyStore& store, const RestoredPath& item) {
     const Path stored = *Path::concat(item.folder, item.path);
@@ -207,17 +230,13 @@ class Restorer {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> existing, find_existing(item.path));
     if (existing && existing->kind != FileKind::file) return RestoreAction::kept;
     if (!existing && options_.dry_run) return RestoreAction::restored;
-    Context as_owner = ctx_;  // in the trash, the path does not start with the account whose key is needed
-    as_owner.account = item.path.text().substr(1, item.path.view().prefix_bytes(1) - 1);
+    const Context as_owner = context_for(item.path);
     RAGFS_ASSIGN_OR_RETURN(const DataSource content, open_copy(as_owner, store, item));
     if (!existing) {
       RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create_new));
       return RestoreAction::restored;
     }
-    const Result<DataSource> current = ComparedTree(*trees_.primary.plain, digests_, "primary").open(ctx_, item.path);
-    if (have_same_bytes(current, content).value_or(false) && has_mode(existing->mode, item)) {
-      return RestoreAction::equal;
-    }
+    if (has_content(item.path, content) && has_mode(existing->mode, item)) return RestoreAction::equal;
     if (!options_.overwrite) return RestoreAction::kept;
     if (options_.dry_run) return RestoreAction::overwritten;
     if ((existing->mode & 0200) == 0) RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, target, 0600));
@@ -241,6 +260,7 @@ class Restorer {
   std::unordered_map<uint64_t, bool> is_directory_ = {{hash64("/"), true}};  // of the decided paths, by their hash
   std::vector<RestoredPath> batch_;
   std::vector<std::pair<Path, uint32_t>> final_modes_;  // of directories that become read-only after their files
+  bool wants_older_ = false;
   bool has_found_copy_ = false;
 };
 

@@ -74,9 +74,10 @@ Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathVie
   Result<FileInfo> info = files.stat(ctx, path);
   if (info) return std::optional(*std::move(info));
   if (is_absence(info.error().code)) return std::optional<FileInfo>();
-  if (files.traits().symlinks) {  // a link that leaves the root or loops cannot be followed
-    for (FileInfo& entry : files.read_dir(ctx, path.parent()).value_or(std::vector<FileInfo>())) {
-      if (entry.name == path.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
+  // A link that leaves the root or loops cannot be followed.
+  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
+    for (FileInfo& entry : files.read_dir(ctx, at.parent()).value_or(std::vector<FileInfo>())) {
+      if (entry.name == at.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
     }
   }
   return std::unexpected(std::move(info.error()));

@@ -77,6 +77,7 @@ def test_old_host_cannot_change_a_promoted_backup(pair, start):
 
     kept = "/local/" + next(name for name, data in live.stored().items() if data == b"secret")
     for call in (("read", kept), ("stat", kept), ("ls", "/local/.ragfs-trash"), ("rm", "/local/.ragfs-trash", True),
+                 ("rm", "/local/.ragfs-mirror.owned"), ("rm", "/local/ragfs-mirror.id", True),
                  ("mv", kept, "/local/acme/x"), ("copy_within_mount", kept, "/local/acme/x")):
         with pytest.raises(RuntimeError, match="AGFS"):
             promoted(*call)
@@ -266,6 +267,7 @@ def test_verify_passes_only_if_a_restore_gives_the_tree_back(pair):
         command(pair, *REPAIR)
         assert "0 overwritten" in command(pair, *RESTORE, *selection)
         assert "1 overwritten" in command(pair, *RESTORE, *selection, "--overwrite")
+        assert "0 overwritten" in command(pair, *RESTORE, *selection, "--overwrite")
         assert files_of(primary)["acme/private/key"] == b"good"
     assert "has a copy" in command(pair, *RESTORE, "/local/acme/never", code=None)
     assert "--as-of needs" in command(pair, *RESTORE, "/", "--as-of", "2026-13-01", code=None)

@@ -139,6 +139,30 @@ TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
   pause->release();
 }
 
+TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
+  for (const char* dir : {"d/lost", "d/removed", "d/kept"}) plant_copies(dir, 11);
+  ASSERT_EQ(repair(), "ok");
+  host::remove_all(root / "d/lost");
+  const auto mover = command();
+  mirror_of(*mover).begin_restore();  // pauses its copying
+  ASSERT_TRUE(mover->fs().rename(ctx, P("/d"), P("/e")));
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/e/removed")));
+  ASSERT_TRUE(mirror_of(*mover).end_restore(ctx));
+  ASSERT_TRUE(catches_up(*mover));
+  EXPECT_EQ(mirror_of(*mover).status().held_files, 11U);
+  EXPECT_EQ(files_in(backup / "d").size(), 11U);
+}
+
+TEST_F(MirrorLoss, DirectoryThatBecomesASymlinkIsLost) {
+  plant_copies("d", 11);
+  ASSERT_EQ(repair(), "ok");
+  host::rename(root / "d", base / "elsewhere");
+  host::create_directory_symlink(base / "elsewhere", root / "d");
+  EXPECT_EQ(repair(), "invalid_operation");
+  EXPECT_EQ(repair(/*force=*/true), "ok");
+  EXPECT_EQ(trash().size(), 11U);
+}
+
 TEST_F(MirrorLoss, EmptyingTheRootIsNoLoss) {
   plant_copies("d", 20);
   ASSERT_EQ(repair(), "ok");

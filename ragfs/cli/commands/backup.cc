@@ -207,6 +207,8 @@ class RestoreReport {
       if (resumed) continue;
       is_mirroring_ = false;
       console_.warn(kBackupRestore, fmt::format("{}: {}", subject_of(mirror->status()), resumed.error().message));
+      if (sources.empty() || mirror == sources.front()) continue;
+      console_.warn(kBackupRestore, "that backup was not read, and may be newer; add --from " + mirror->status().name);
     }
   }
 
@@ -353,6 +355,7 @@ ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& optio
       for (const MountStatus& mount : mounts_with_files(instance))
         add(mount.path, empty_trash_of(context, instance, mount, options.force));
     }
+    if (code != ExitCode::ok) return code;
     console.line(console.json() ? Json{{"erased_days", days}}.dump()
                                 : "erased the trash of " + format_quantity(days, "day", "days"));
     return code;

@@ -119,6 +119,10 @@ ComponentHealth backup_health(const BackupStatus& backup) {
                          .lag_seconds = backup.lag_seconds,
                          .errors = backup.errors};
   const auto as = state_setter(health);
+  if (backup.is_refused) {
+    return as(HealthState::down, "the backup refuses this primary", backup.error,
+              "nothing is copied; `ragfs doctor` shows the cause and the remedy");
+  }
   if (!backup.error.empty()) {
     return as(HealthState::down, "changes cannot be copied to the backup", backup.error,
               "remove the cause; copying then resumes by itself");
