@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <cerrno>
+
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
@@ -159,7 +161,8 @@ std::unexpected<Error> refuse_unsafe(std::string_view request) {
   return fail_client_safe(ErrorCode::invalid_operation,
                           fmt::format("nothing was changed, because a concurrent write could be lost: the S3 store "
                                       "ignores the conditions of {}, and its writers have no common lock. {}",
-                                      request, kCommonLockAdvice));
+                                      request, kCommonLockAdvice),
+                          ENOLCK);
 }
 
 }  // namespace
@@ -186,8 +189,10 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
   if (enforced.empty()) enforced.emplace_back("none");
   std::string text = fmt::format("enforced: {}", fmt::join(enforced, ", "));
   if (ignored.empty()) return text;
-  return fmt::format("{}; ignored: {}. RAGFS locks instead; several hosts need cache.coordination.redis for that", text,
-                     fmt::join(ignored, ", "));
+  return fmt::format(
+      "{}; ignored: {}. RAGFS locks instead; several hosts need the same cache.coordination.redis for that, or else a "
+      "rename fails (in a mount, with \"No locks available\")",
+      text, fmt::join(ignored, ", "));
 }
 
 Result<void> protect_removal(const Context& ctx) {

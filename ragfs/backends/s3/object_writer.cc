@@ -212,12 +212,23 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path) const {
     if (!created) return std::unexpected(created.error());
     if (*created) return **created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
   }
+  // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
+  // removed, so it needs a lock instead of a condition.
+  const bool needs_lock = bucket_.is_known_hierarchical() && markers != "none" && call.ctx.intent_lock != nullptr;
+  if (needs_lock) {
+    const Result<bool> locked = call.ctx.intent_lock->make_exclusive(call.ctx.deadline);
+    if (!locked) return std::unexpected(locked.error());
+  }
   const Result<PathState> state = prober_.probe(call.ctx, path);
   if (!state) return std::unexpected(state.error());
   if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
   if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory); !free) return free;
   if (markers == "none") return {};
-  return drop_value(bucket_.put(call, *codec_.directory_key(path), body, {.confirm = false}));
+  const bool only_new = !bucket_.is_known_hierarchical();
+  const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
+                                                {.only_new = only_new, .may_drop_condition = true, .confirm = false});
+  if (!created) return std::unexpected(created.error());
+  return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
 }
 
 }  // namespace ragfs::s3
